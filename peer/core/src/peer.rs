@@ -1,5 +1,5 @@
 //! `Peer`, the state machine of one peer. This file dispatches each input and timer to its subsystem. The
-//! driver (the code that does the I/O) calls `handle`, drains `poll_output`, and waits for `poll_deadline`.
+//! driver calls `handle`, drains `poll_output`, and waits for `poll_deadline`.
 //!
 //! Each subsystem owns its state and may call lower ones. A procedure that spans several has its own file:
 //!

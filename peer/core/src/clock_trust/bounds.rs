@@ -1,5 +1,5 @@
-//! What the peer knows of the time while it handles one input (a message, timer or request): bounds on the
-//! true time, and the trusted time that a deletion needs.
+//! What the peer knows of the time while it handles one input: bounds on the true time, and the trusted time
+//! that a deletion needs.
 
 use std::time::Duration;
 

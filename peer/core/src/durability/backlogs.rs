@@ -1,5 +1,4 @@
-//! Estimates, for display, how long this peer still needs to send a *backlog*: the stored transactions that a
-//! linked peer lacks.
+//! Estimates, for display, how long this peer still needs to send a backlog to a linked peer.
 
 use std::time::Duration;
 
@@ -13,7 +12,7 @@ use crate::view::BacklogView;
 const TIME_LEFT_MIN: Duration = Duration::from_secs(2);
 
 /// A transfer counts as stalled after this time without an acknowledgement. Guess: several chunks on the
-/// slowest line (the network path under a link).
+/// slowest line.
 const STALLED_AFTER: Duration = Duration::from_secs(20);
 
 /// The progress of the backlog that is being sent on a link; `None` if there is none, or it is too short to
@@ -40,7 +39,7 @@ pub(crate) fn view_backlog(session: &Session, outbox: &Outbox, ctx: &Context) ->
         transactions,
         time_left,
         is_moving: session.bulk.confirmed_at.is_some_and(|at| ctx.now.time.since(at) < STALLED_AFTER),
-        // The core does not know the rate on the wire. The code that does the I/O fills it in.
+        // The core does not know the rate on the wire. The driver fills it in.
         bytes_per_second: 0,
     })
 }

@@ -1,12 +1,9 @@
-//! Gathers the facts about another peer that decide whether its copies of transactions count, and asks the
-//! register's retention window, which has the rule (`RetentionWindow::counts_as_copy`). The *retention
-//! window* is the range of publication times that this peer keeps.
+//! Gathers the facts about another peer that decide whether its copies of transactions count, and passes them
+//! to `RetentionWindow::counts_as_copy`, which has the rule.
 //!
-//! A copy that *counts* proves that the transaction is delivered, so that this peer need not keep it. A peer
-//! whose copies count is a *destination*. A copy at any other peer with durable storage is only a *second
-//! copy*. A destination is a durable peer that is not draining, and that no remembered peer outranks. A peer
-//! ranks higher if it keeps the register for longer than this peer. If this peer can only dial out, being
-//! outside this peer's LAN is the second criterion. Being off this peer's node is the last one.
+//! A copy that *counts* proves that the transaction is delivered, so that this peer need not keep it. Only
+//! the copies at a destination count (see `retention/holder.rs`). A copy at any other peer with durable
+//! storage is only a *second copy*.
 
 use std::time::Duration;
 
@@ -51,8 +48,7 @@ impl<'a> CopyJudge<'a> {
     }
 
     /// The value of a copy in the `private` register, or in an open register if that is `None`. `published`
-    /// is the publication time, if the transaction waits in the outbox, the list of this peer's undelivered
-    /// transactions.
+    /// is the publication time, if the transaction waits in the outbox.
     pub(super) fn judge(
         &self,
         private: Option<RegisterId>,

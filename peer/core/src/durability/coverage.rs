@@ -1,10 +1,5 @@
-//! The result of a reconciliation round, in which two peers compare their stores. It shows which of this
-//! peer's transactions the other peer holds. That confirms the delivery of a transaction to the outbox (the
-//! list of this peer's undelivered transactions), to callers that wait for copies, and to a drain (the
-//! hand-over before this peer leaves).
-//!
-//! A *floor* is the publication time before which a peer keeps nothing, so a round does not compare older
-//! transactions.
+//! The result of a reconciliation round: which of this peer's transactions the other peer holds. That
+//! confirms the delivery of a transaction to the outbox, to callers that wait for copies, and to a drain.
 
 use std::time::Duration;
 

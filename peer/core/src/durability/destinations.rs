@@ -1,6 +1,6 @@
-//! Follows the transactions that have a second copy, but have not reached a *destination*: a peer that is
-//! meant to keep them, such as the office of a shop. They stay in the *outbox*, the list of this peer's
-//! undelivered transactions, so retention does not delete them.
+//! Follows the transactions that have a second copy, but have not reached a destination (see
+//! `retention/holder.rs`), such as the office of a shop. They stay in the outbox, so retention does not
+//! delete them.
 
 use std::time::Duration;
 

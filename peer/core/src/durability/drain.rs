@@ -1,11 +1,9 @@
-//! The state of a drain, in which this peer accepts no more submissions and waits until peers that stay in
-//! the network hold all its transactions. Tracks the transactions that no staying peer is known to hold;
-//! `hand_over.rs` runs the drain. The caller reports only copies at *destinations*: peers that are meant to
-//! keep the transactions, and are not draining themselves.
+//! The state of a drain: the transactions that no staying peer is known to hold. `hand_over.rs` runs the
+//! drain. The caller reports only copies at destinations.
 //!
-//! Works on ids, peers and times, not links. The first complete reconciliation round (a comparison of both
-//! stores) with a staying peer after the drain began shows which ids that peer lacks; these are then queried
-//! by id. A transaction that arrives later came from a peer that holds it.
+//! Works on ids, peers and times, not links. The first complete reconciliation round with a staying peer
+//! after the drain began shows which ids that peer lacks; these are then queried by id. A transaction that
+//! arrives later came from a peer that holds it.
 
 use std::collections::BTreeSet;
 

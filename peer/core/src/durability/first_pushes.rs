@@ -1,9 +1,8 @@
-//! Collects the transactions that this peer sends (*pushes*) first on a new link, ahead of the rest of its
-//! outbox. The outbox lists the transactions submitted here that are not known to be delivered.
+//! Collects the transactions that this peer pushes first on a new link, ahead of the rest of its outbox.
 //!
-//! A subscription that has seen nothing of an origin (a publishing peer) begins with the first transaction
-//! that arrives. That must be the one with the lowest sequence number. The outbox knows only times and ids,
-//! so all transactions of the earliest millisecond are loaded to find it.
+//! A subscription that has seen nothing of an origin begins with the first transaction that arrives. That
+//! must be the one with the lowest sequence number. The outbox knows only times and ids, so all transactions
+//! of the earliest millisecond are loaded to find it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,10 +10,9 @@ use std::sync::Arc;
 use crate::data::envelope::Envelope;
 use crate::data::payload::Payload;
 
-/// An envelope (a transaction's signed header), with its body if that is small.
+/// An envelope, with its body if that is small.
 pub(super) type Transaction = (Arc<Envelope>, Option<Payload>);
 
-/// Why a transaction is loaded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Candidate {
     /// The transaction may be the first of its register in the outbox.

@@ -1,9 +1,8 @@
-//! Runs a drain, in which this peer accepts no more submissions and waits until peers that stay in the
-//! network hold all its transactions.
+//! Runs a drain, which is done once peers that stay in the network hold all transactions of this peer.
 //!
-//! On each `Timer::Drain` the peer calls `advance`, then `plan`, which chooses the staying peers to compare
-//! stores with (a reconciliation round) and to ask about single ids. `view` reports the progress and what
-//! blocks it. The state is in `drain.rs`.
+//! On each `Timer::Drain` the peer calls `advance`, then `plan`, which chooses the staying peers to run a
+//! round with, and to ask about single ids. `view` reports the progress and what blocks it. The state is in
+//! `drain.rs`.
 
 use std::time::Duration;
 
@@ -121,8 +120,7 @@ pub(super) fn plan(drain: &mut Drain, links: &Links, ctx: &mut Context) -> Vec<H
     asked
 }
 
-/// The progress of a drain. `outbox` is the number of transactions submitted here that are not known to be
-/// delivered.
+/// The progress of a drain. `outbox` is the number of transactions in the outbox.
 pub(super) fn view(drain: &Drain, outbox: u64, links: &Links, ctx: &Context) -> DrainView {
     let drained = drain.is_done() && (!drain.leave || ctx.lifecycle.phase == Phase::Disconnected);
     // The drain counts a private register that it has not compared yet as one transaction. The outbox knows

@@ -1,11 +1,10 @@
-//! Counts the holders of a transaction: the other peers that store it durably. Tracks recently accepted
-//! transactions, and those for which an API caller waits until there are enough holders. `Durability` sends
-//! the queries that `due` returns, and answers the callers.
+//! Counts the holders of a transaction, other than this peer. Tracks recently accepted transactions, and
+//! those for which an API caller waits until there are enough holders. `Durability` sends the queries that
+//! `due` returns, and answers the callers.
 //!
-//! Works on ids, peers and times, not links. A peer counts once it has acknowledged a push (a frame with the
-//! transaction) that had the whole body, has reported that it holds the transaction, or was found to hold it
-//! by a complete reconciliation round (a comparison of both stores). A *wait* is the request of one caller,
-//! and is identified by its *token*.
+//! Works on ids, peers and times, not links. A peer counts once it has acknowledged a push that had the whole
+//! body, has reported that it holds the transaction, or was found to hold it by a complete reconciliation
+//! round. A *wait* is the request of one caller, and is identified by its *token*.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -194,7 +193,6 @@ impl Holders {
         self.known.get(id)?.presence
     }
 
-    /// Records whether a tracked transaction is open or private.
     pub(crate) fn set_presence(&mut self, id: &TxId, presence: StoredAs) {
         if let Some(entry) = self.known.get_mut(id) {
             entry.presence = Some(presence);
@@ -382,7 +380,6 @@ impl Holders {
         self.known.get(id).is_some_and(|entry| entry.asked > 1)
     }
 
-    /// Whether `peer` is known to hold the transaction.
     pub(crate) fn is_held_by(&self, id: &TxId, peer: &PeerId) -> bool {
         self.known.get(id).is_some_and(|entry| entry.peers.contains(&peer.prefix()))
     }

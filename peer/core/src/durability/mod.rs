@@ -1,15 +1,15 @@
 //! Keeps transactions from being lost with this peer. `peer.rs` passes acknowledgements, timers and store
 //! results to `Durability`.
 //!
-//! The *outbox* lists the transactions submitted here that no *destination* is known to hold. A destination
-//! is a peer that is meant to keep them; in most networks every other peer is one. `queries` asks peers about
-//! the outbox. `holders` counts the peers that store a transaction, for callers that wait for a number of
-//! copies. A *drain* hands everything over before this peer leaves, and *retention* removes old transactions.
-//! *Trimming* removes those of private registers earlier, if another member keeps them.
+//! The parts:
 //!
-//! A *floor* is the publication time before which a peer keeps and accepts nothing. Outbox transactions older
-//! than that are *republished*: signed again with a new time. A *round* is one reconciliation, in which two
-//! peers compare their stores. To *push* a transaction is to send it without a request.
+//! - `outbox` tracks this peer's transactions until a destination (see `retention/holder.rs`) holds them, and
+//!   `queries` asks peers about them.
+//! - `republish` gives an outbox transaction a new time and signature if it has fallen below a floor.
+//! - `holders` counts the holders of a transaction, for callers that wait for a number of copies.
+//! - `drain` and `hand_over` pass everything on before this peer leaves.
+//! - `retention` removes old transactions. `trimming` removes those of private registers earlier, if another
+//!   member keeps them.
 //!
 //! When this peer is removed as a writer of a private register, its transactions after the last valid one
 //! become *void*: the store hides them and returns them to the outbox.
@@ -70,7 +70,7 @@ const OUTBOX_WRITE_DELAY: Duration = Duration::from_secs(1);
 /// link. Guess: the sales of a few tills during a short outage.
 const AWAITED_PUSHED_MAX: usize = 16;
 
-/// Why a pending request to the driver (a store access or a signature) was made.
+/// The purpose of a pending store access or signature.
 #[derive(Debug)]
 pub(crate) enum DurabilityOperation {
     /// Loads a transaction of the outbox to push it again.
@@ -97,7 +97,6 @@ fn own_cutoff(private: Option<RegisterId>, ctx: &Context) -> Option<WallTime> {
     is_member.then(|| ctx.retention_window(private).cutoff(ctx.clock.own_date()))
 }
 
-/// State of the durability subsystem.
 #[derive(Debug, Default)]
 pub(crate) struct Durability {
     pub(crate) outbox: Outbox,
@@ -191,12 +190,10 @@ impl Durability {
         ctx.output(Output::Load { op, id, what: LoadWhat::Envelope });
     }
 
-    /// Sets when to ask about the outbox next.
     fn wake_for_outbox(&self, ctx: &mut Context) {
         ctx.wake_at(Timer::Outbox, self.outbox.next());
     }
 
-    /// Records that `peer` holds these transactions.
     pub(crate) fn confirmed(&mut self, peer: &PeerId, ids: &[TxId], links: &Links, ctx: &mut Context) {
         if ids.is_empty() {
             return;

@@ -1,5 +1,5 @@
 //! Explains to the administrator why no other peer takes a transaction of the outbox, and what to do about
-//! it. The outbox lists the transactions submitted here that are not known to be delivered.
+//! it.
 
 use std::fmt;
 

@@ -1,19 +1,18 @@
-//! The outbox: transactions submitted at this peer that no *destination* is known to hold durably. A
-//! destination is a peer that is meant to keep them. `Durability` uses the outbox to decide which ids to ask
-//! other peers about, and which transactions to republish (sign again with a new publication time).
+//! The outbox: transactions submitted at this peer that no destination (see `retention/holder.rs`) is known
+//! to hold. `Durability` uses the outbox to decide which ids to ask other peers about, and which transactions
+//! to republish.
 //!
 //! A transaction is *sole* until another peer confirms it. If that peer is no destination, the transaction is
 //! *copied*, and stays here. Users see only the sole transactions under the name "outbox". The store does not
 //! know the difference, so all transactions are sole again after a restart.
 //!
 //! Works on ids and times, not links. The store persists the full list, and the oldest entries are *tracked*
-//! here in memory. A peer confirms a transaction by acknowledging it or by reporting that it holds
-//! it, or when a reconciliation round (a comparison of both stores) has shown that. A peer that is asked
-//! about an id and does not report it *denies* it.
+//! here in memory. A peer confirms a transaction by acknowledging it or by reporting that it holds it, or
+//! when a reconciliation round has shown that. A peer that is asked about an id and does not report it
+//! *denies* it.
 //!
-//! A floor is the publication time before which peers keep and accept nothing. A transaction is "returned" if
-//! the store has set it aside and put it back in the outbox, because this peer was removed as a writer of its
-//! private register.
+//! A transaction is *returned* if the store has set it aside and put it back in the outbox, because this peer
+//! was removed as a writer of its private register.
 
 mod entry;
 mod queues;
@@ -111,7 +110,6 @@ pub(crate) struct Outbox {
 }
 
 impl Outbox {
-    /// Current sizes and limits.
     pub(crate) fn sizes(&self) -> [Size; 2] {
         [
             Size { name: "ids followed in the outbox", len: self.tracked.len(), max: TRACKED_MAX },
@@ -301,9 +299,9 @@ impl Outbox {
     }
 
     /// Records that another peer reports holding a transaction. A destination's copy (`Counts`) removes the
-    /// entry, and an `Interim` copy makes it copied. A copy is *expiring* if it is too old to spread. Such a
-    /// copy counts only while the transaction is being republished, which gives all peers time to get it.
-    /// Otherwise retention would delete the transaction at once.
+    /// entry, and an `Interim` copy makes it copied. An `Expiring` copy is too old to spread, and counts only
+    /// while the transaction is being republished, which gives all peers time to get it. Otherwise retention
+    /// would delete the transaction at once.
     pub(crate) fn confirmed(&mut self, id: &TxId, copy: CopyValue) {
         let Some(tracked) = self.tracked.get(id).filter(|tracked| !tracked.is_returned) else { return };
         match copy {

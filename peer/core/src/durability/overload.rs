@@ -37,8 +37,7 @@ const OVERLOAD_ENDS_AFTER: Duration = Duration::from_secs(2);
 /// What is ahead of a new submission within this peer.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct SubmissionQueue {
-    /// Submissions that are not durable yet, and will then wait for holders: other peers that store the
-    /// transaction.
+    /// Submissions that are not durable yet, and will then wait for holders.
     pub(crate) wanting_holders: usize,
     /// How long flow control delays submissions.
     pub(crate) delay: Duration,

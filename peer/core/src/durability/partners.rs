@@ -6,8 +6,7 @@ use crate::context::Context;
 use crate::data::register::OpenRegisters;
 use crate::links::{Links, Session};
 
-/// Picks a random active link (the one that carries the traffic to its peer) for which `is_eligible` is true,
-/// preferring links whose peers respond.
+/// Picks a random active link for which `is_eligible` is true, preferring links whose peers respond.
 pub(super) fn choose_link<'a>(
     is_eligible: impl Fn(&Session, &Context) -> bool,
     links: &'a Links,

@@ -1,9 +1,8 @@
-//! The private registers' part of a drain, in which this peer hands its transactions over to peers that stay.
-//! Owned by `Drain`.
+//! The private registers' part of a drain. Owned by `Drain`.
 //!
 //! Only members hold a private register, so each register needs a staying member that holds all of its
-//! transactions. Reconciliation rounds (comparisons of both stores) show what a member lacks, and those ids
-//! are then queried until none is left.
+//! transactions. Reconciliation rounds show what a member lacks, and those ids are then queried until none is
+//! left.
 
 use std::collections::{BTreeMap, BTreeSet};
 

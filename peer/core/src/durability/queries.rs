@@ -1,10 +1,6 @@
 //! Asks linked peers whether they hold transactions, if no acknowledgement has said so: those that callers
-//! wait for, and those in the *outbox*, which lists the transactions submitted here that are not known to be
-//! delivered. A transaction that already has a second copy is asked for only at a *destination*, a peer that
-//! is meant to keep it. The answers arrive in `Durability::receive_holds`.
-//!
-//! To *push* a transaction is to send it without a request. A *floor* is the publication time before which a
-//! peer accepts nothing. A *round* is one reconciliation, in which two peers compare their stores.
+//! wait for, and those in the outbox. If a transaction already has a second copy, only destinations are asked
+//! about it. The answers arrive in `Durability::receive_holds`.
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -78,7 +74,7 @@ impl Durability {
             candidates
                 .sort_by_key(|&(was_sent, link, _)| (!was_sent, was_sent && !questions.contains_key(&link)));
             // Ask one peer more than needed, in case one lacks the transaction. For the same reason, ask two
-            // peers outside each failure domain (site or zone) where a caller wants a copy.
+            // peers outside each failure domain where a caller wants a copy.
             let outside = self.holders.awaited_outside(&id).iter().flat_map(|domain| {
                 candidates.iter().filter(move |(.., apart)| apart.contains(domain)).take(2)
             });

@@ -1,8 +1,7 @@
-//! Republishes transactions of the outbox: loads each, signs it again with a new time, and writes it back.
+//! *Republishes* transactions of the outbox: loads each, signs it again with a new time, and writes it back.
 //!
-//! The outbox lists the transactions submitted here that are not known to be delivered. Other peers refuse
-//! such a transaction if it was published before their *floor* (the age limit of their retention), or if they
-//! do not trust its certificate. Republishing cures both.
+//! Other peers refuse a transaction if it was published before their floor, or if they do not trust its
+//! certificate. Republishing cures both.
 
 use std::sync::Arc;
 
@@ -76,7 +75,6 @@ impl Durability {
         Some((envelope, body))
     }
 
-    /// Handles the result of signing a transaction again.
     pub(crate) fn signed_again(
         &mut self,
         op: OpId,
@@ -91,7 +89,7 @@ impl Durability {
 
     /// Handles the store's answer to writing a republished transaction; the caller must then call
     /// [`Durability::renewed`]. Returns the transaction and whether to push it: large batches are left to
-    /// reconciliation (the comparison of two peers' stores), which sends at the receivers' pace.
+    /// reconciliation, which sends at the receivers' pace.
     pub(crate) fn written_again(&mut self, op: OpId) -> Option<(Arc<Envelope>, Option<Payload>, bool)> {
         match self.operations.end(op)? {
             DurabilityOperation::Write(envelope, body) => Some((envelope, body, self.outbox.is_batch_small)),
@@ -107,7 +105,7 @@ impl Durability {
         // After a failure, republishing resumes with the next reconciliation round.
         if was_last && published.is_some() {
             self.republish(self.republish_before, ctx);
-            // Reconciliation spreads the republished transactions that were not pushed (sent unrequested).
+            // Reconciliation spreads the republished transactions that were not pushed.
             self.compare_soon(ctx);
         }
     }

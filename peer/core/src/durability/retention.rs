@@ -1,9 +1,8 @@
 //! Runs retention: every few seconds it tells the store which transactions to delete. The retention windows
 //! in `crate::retention` decide which those are.
 //!
-//! The store deletes the oldest first. It skips the transactions that were submitted here and are not known
-//! to be delivered, regardless of age and disk usage; a full disk refuses new transactions instead. The
-//! *floor* is the publication time before which this peer accepts nothing of the open registers.
+//! The store deletes the oldest first. It skips the transactions in the outbox, regardless of age and disk
+//! usage; a full disk refuses new transactions instead.
 
 use std::time::Duration;
 
@@ -96,8 +95,8 @@ fn list_private_deletions(time: TimeBounds, ctx: &Context) -> Vec<(RegisterId, W
     held.filter_map(|(id, register)| {
         let window = register.retention.window();
         let by_age = window.trusted_time(time).and_then(|trusted| window.may_delete_before(trusted));
-        // Until the clock is trusted, only the expiry date in the register's declaration (its signed
-        // settings) applies, because a wrong clock cannot raise that date.
+        // Until the clock is trusted, only the expiry date in the register's declaration applies, because a
+        // wrong clock cannot raise that date.
         let before = by_age.or_else(|| window.declared_expiry(time))?;
         Some((*id, before))
     })

@@ -1,9 +1,8 @@
 //! Synchronises erasures between two linked members of a private register, together with the members'
-//! confirmations that they have carried them out. An *erasure* is an owner's signed order to remove
-//! transaction bodies, and its *mark* is a short hash of it.
+//! confirmations that they have carried them out.
 //!
-//! Peer A sends a *summary* of each register: it splits the range of all marks into equal *parts*, and gives
-//! a checksum for each part. Where B's checksums differ, B replies with its marks. A then sends the erasures
+//! Peer A sends a summary of each register: it splits the range of all marks into equal *parts*, and gives a
+//! checksum for each part. Where B's checksums differ, B replies with its marks. A then sends the erasures
 //! that B lacks, and requests those that it lacks itself.
 //!
 //! These three exchanges of messages are stateless and limited in size. A peer that has accepted a new
@@ -53,8 +52,8 @@ pub(super) fn member_links(register: RegisterId, links: &Links, ctx: &Context) -
 }
 
 pub(super) fn send(link: LinkId, message: ErasureMessage, links: &mut Links, ctx: &mut Context) {
-    // Use the same queue as declarations (the signed lists of members), so that an erasure arrives after the
-    // declaration that makes its signer an owner.
+    // Use the same queue as declarations, so that an erasure arrives after the declaration that makes its
+    // signer an owner.
     links.send(link, SendPriority::Push, Message::Erasures(message), ctx);
 }
 

@@ -41,7 +41,6 @@ const SAVE_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// full.
 const REPORTED_MAX: usize = 1024;
 
-/// Where an erasure came from.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum ErasureSource {
     /// The local API, which waits for the reply with this token.
@@ -74,7 +73,6 @@ pub(crate) enum ErasureOperation {
     },
 }
 
-/// State of the erasures subsystem.
 #[derive(Debug, Default)]
 pub(crate) struct Erasures {
     /// The register and mark of each admitted erasure that the store may not have applied.
@@ -106,7 +104,6 @@ impl Erasures {
         ctx.wake_at(Timer::Erasures, (!self.unsaved.is_empty()).then_some(ctx.now.time));
     }
 
-    /// Handles a frame about erasures.
     pub(crate) fn receive(
         &mut self,
         link: LinkId,

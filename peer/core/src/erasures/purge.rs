@@ -4,9 +4,8 @@
 //! After a purge, this peer confirms the erasures to the other members of the private register. This file
 //! also saves and forwards the confirmations of those members.
 //!
-//! An *erasure* is an owner's signed order to remove bodies. A *confirmation* states which erasures a member
-//! has purged, or that the member has left the register and holds no bodies. A confirmation with a higher
-//! version replaces an earlier one.
+//! A *confirmation* states which erasures a member has purged, or that the member has left the register and
+//! holds no bodies. A confirmation with a higher version replaces an earlier one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -30,7 +29,6 @@ const PURGE_PAUSE: Duration = Duration::from_secs(20);
 /// together. Guess: a WAN round trip.
 const FORWARD_DELAY: Duration = Duration::from_millis(200);
 
-/// State of purges and confirmations.
 #[derive(Debug, Default)]
 pub(crate) struct Purges {
     /// Registers with erasures that no purge has covered yet.

@@ -1,14 +1,14 @@
 //! The configured bootstrap addresses, at which a starting peer finds its first peers. `Bootstrap` tells
 //! `DialScheduler` which addresses are due for a dial.
 //!
-//! An address is dialled until a peer there is linked (connected), and again when no known peer is at that
-//! address any more. These links do not count towards those that a peer needs for spreading transactions,
-//! because thousands of peers bootstrap from the same few addresses.
+//! An address is dialled until a peer there is linked, and again when no known peer is at that address any
+//! more. These links do not count towards those that a peer needs for spreading transactions, because
+//! thousands of peers bootstrap from the same few addresses.
 //!
-//! A known peer may claim one of these addresses in its *record*, its signed self-description. The claim
-//! postpones the dial but is not trusted: colluding peers could claim every address of an honest peer and
-//! tell a newcomer only about each other (an eclipse attack: Heilman et al., USENIX Security 2015). So after
-//! a start each address is dialled once, or as many of them as it takes to be sure of meeting an honest peer.
+//! A known peer may claim one of these addresses in its record. The claim postpones the dial but is not
+//! trusted: colluding peers could claim every address of an honest peer and tell a newcomer only about each
+//! other (an eclipse attack: Heilman et al., USENIX Security 2015). So after a start each address is dialled
+//! once, or as many of them as it takes to be sure of meeting an honest peer.
 //!
 //! A service name resolves to many peers, and each dial picks one at random. It is therefore dialled as if it
 //! were many addresses.
@@ -34,8 +34,8 @@ const PEERS_MET_MIN: usize = 16;
 /// An address that a known peer claims is dialled within this time, but not in its first sixth, which a
 /// starting network needs to link up. Guess.
 const CLAIM_CHECK_DELAY_MAX: Duration = Duration::from_secs(60);
-/// The wait of a peer that is cut off (has no link to the wider network) may grow by this much for each
-/// bootstrap address, so that many addresses that time out leave room for other dials. Guess.
+/// The wait of a peer that is cut off may grow by this much for each bootstrap address, so that many
+/// addresses that time out leave room for other dials. Guess.
 const CUT_OFF_WAIT_PER_ADDRESS: Duration = Duration::from_secs(2);
 
 /// Which peer is at a bootstrap address.
@@ -63,13 +63,12 @@ struct BootstrapAddress {
     /// How often the local peer reached itself here. A name may resolve to other peers as well.
     reached_self: usize,
     /// Usually 0. If the peer at this address has closed its last link to the local peer because it prefers
-    /// another process with the local peer's identity, this is that remote peer's incarnation (start number).
+    /// another process with the local peer's identity, this is that remote peer's incarnation.
     superseded_by: u64,
     /// Error of the last dial; empty if it succeeded.
     last_error: DialFailure,
 }
 
-/// All bootstrap addresses and the results of dialling them.
 #[derive(Debug, Default)]
 pub(crate) struct Bootstrap {
     entries: Vec<BootstrapAddress>,
@@ -131,7 +130,6 @@ impl Bootstrap {
         self.entries.iter().filter_map(|entry| entry.next(own, met, &settled)).min()
     }
 
-    /// Number of answers, over all addresses.
     fn met(&self) -> usize {
         self.entries.iter().map(|entry| entry.met).sum()
     }
@@ -193,7 +191,6 @@ impl Bootstrap {
         }
     }
 
-    /// The backoff of every address.
     pub(super) fn retries_mut(&mut self) -> impl Iterator<Item = &mut Retry> {
         self.entries.iter_mut().map(|entry| &mut entry.retry)
     }
@@ -249,12 +246,10 @@ impl Bootstrap {
         })
     }
 
-    /// Whether the address is being dialled.
     pub(crate) fn is_dialling(&self, address: &Address) -> bool {
         self.entries.iter().any(|entry| entry.dialling && entry.address == *address)
     }
 
-    /// The number of addresses that are being dialled.
     pub(super) fn count_dialling(&self) -> usize {
         self.entries.iter().filter(|entry| entry.dialling).count()
     }

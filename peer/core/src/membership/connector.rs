@@ -1,13 +1,8 @@
-//! Opens and maintains this peer's links (its connections to other peers).
+//! Opens and maintains this peer's links.
 //!
 //! On `Timer::Dial`, `Connector` starts the dials that `DialScheduler` and `ExtraLinks` have chosen, and
 //! closes links that are no longer needed. When a dial fails or a link ends, it sets the backoff for the next
 //! dial.
-//!
-//! A *member* is a known peer. The *grid* divides the members into rows, and so decides which links this peer
-//! needs. A *visit* is a link that the grid does not need. A *shortcut* is a link over a LAN or through NATs
-//! to a peer that could not be dialled. This peer is *cut off* while it has no link to the wider network.
-//! Each side opens a link with a *hello* frame, and may end it with a *goodbye* frame.
 
 use std::time::Duration;
 
@@ -54,7 +49,6 @@ pub(crate) struct Connector {
 }
 
 impl Connector {
-    /// Replaces the bootstrap addresses.
     pub(crate) fn set_bootstrap(
         &mut self,
         bootstrap: Vec<Address>,
@@ -69,7 +63,7 @@ impl Connector {
         ctx.wake_at(Timer::Dial, ctx.now.time);
     }
 
-    /// Replaces the peers with which this one exchanges cursors (subscribers' stored progress).
+    /// Replaces the peers with which this peer exchanges cursors.
     pub(crate) fn set_cursor_keepers(&mut self, keepers: Vec<PeerId>, ctx: &mut Context) {
         self.extra_links.set_cursor_keepers(keepers);
         ctx.wake_at(Timer::Dial, ctx.now.time);
@@ -182,8 +176,8 @@ impl Connector {
         self.extra_links.dial(&dial_scheduler.banned, may_dial, directory, links, ctx);
     }
 
-    /// Closes visits (links that the grid does not need) once the grid's links are up and this peer has
-    /// caught up. Otherwise the few bootstrap peers would keep a link to every peer in the network.
+    /// Closes visits once the grid's links are up and this peer has caught up. Otherwise the few bootstrap
+    /// peers would keep a link to every peer in the network.
     pub(super) fn close_visits(
         &self,
         is_caught_up: bool,
@@ -224,7 +218,7 @@ impl Connector {
         }
     }
 
-    /// Handles a dial that opened a link. Returns whether it is a visit, which the grid does not need.
+    /// Handles a dial that opened a link. Returns whether it is a visit.
     pub(crate) fn dial_answered(&mut self, op: OpId, peer: &LinkPeer, ctx: &mut Context) -> bool {
         self.extra_links.dial_ended(op, None);
         ctx.wake_in(Timer::Dial, DIAL_PAUSE);
@@ -331,7 +325,6 @@ impl Connector {
         self.dial_scheduler.hold(peer, ctx.now.time + REFUSAL_BACKOFF);
     }
 
-    /// Handles a link on which the remote peer sent no hello.
     pub(crate) fn hello_timed_out(&mut self, link: LinkId, links: &Links, ctx: &Context) {
         let Some(session) = links.get(link) else { return };
         if session.dialled {
@@ -340,7 +333,6 @@ impl Connector {
         self.back_off(&session.peer.id, ctx);
     }
 
-    /// Handles a goodbye from the remote peer.
     pub(crate) fn receive_goodbye(
         &mut self,
         link: LinkId,

@@ -1,15 +1,8 @@
-//! Decides what to dial and when: bootstrap addresses, members (known peers) that the grid needs, and members
-//! that may be gone. `Connector` calls `DialScheduler::dial` whenever `Timer::Dial` fires.
+//! Decides what to dial and when: bootstrap addresses, members that the grid needs, and members that may be
+//! gone. `Connector` calls `DialScheduler::dial` whenever `Timer::Dial` fires.
 //!
-//! The *grid* divides the peers into rows. A peer needs a link to every member of its own row, and a few
-//! links into each other row. A link that the grid does not need is a *visit*. The peer's connectivity state
-//! follows from whether the needed links are up.
-//!
-//! A *candidate* is a member that the grid wants dialled. A *forgotten* peer is a former member that was
-//! dropped as unreachable. This peer is *cut off* while it has no link to the wider network.
-//!
-//! A *bootstrap address* is a configured address at which this peer finds its first links. A *site* is a
-//! group of nearby peers, such as one cluster.
+//! This peer's connectivity state follows from whether the links that the grid needs are up. A *candidate* is
+//! a member that the grid wants dialled.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -44,7 +37,6 @@ const RECHECK_AFTER_LINK: Duration = Duration::from_secs(1);
 /// around the world.
 const FIRST_DIALS_WAIT: Duration = Duration::from_secs(3);
 
-/// What a dial is for.
 #[derive(Debug)]
 pub(crate) enum DialPurpose {
     Bootstrap(Address),
@@ -83,23 +75,19 @@ pub(crate) struct DialScheduler {
     pub(crate) operations: Operations<DialPurpose>,
     /// Cached dial candidates, best last. `None` if they must be recomputed.
     cached_candidates: Option<Vec<PeerId>>,
-    /// When the cached candidates expire.
     candidates_until: Option<Time>,
     /// Whether the grid needed further dials when the candidates were computed, including dials that wait for
     /// their backoff.
     needs_dials: bool,
     /// Forgotten peers that wait to be dialled.
     forgotten: BTreeMap<PeerId, Address>,
-    /// Number of pending dials.
     dialling: usize,
-    /// Limit on pending dials.
     pub(crate) window: DialWindow,
     /// The connectivity state that was last reported in an event.
     last_state: State,
 }
 
 impl DialScheduler {
-    /// Sizes of the bounded collections.
     pub(super) fn sizes(&self) -> [Size; 2] {
         [
             Size { name: "dials under way", len: self.dialling, max: DIALS_MAX },
@@ -148,7 +136,6 @@ impl DialScheduler {
         ctx.wake_at(Timer::Dial, ctx.now.time);
     }
 
-    /// Ends a dial and returns its purpose.
     pub(super) fn end(&mut self, op: OpId) -> Option<DialPurpose> {
         let dial = self.operations.end(op)?;
         self.dialling = self.dialling.saturating_sub(1);
@@ -173,8 +160,7 @@ impl DialScheduler {
         let is_linked = !links.is_cut_off();
         let banned = &self.banned;
         let is_settled = |peer: &PeerId| {
-            // A shortcut (a link over a LAN or through NATs) is not enough: a peer learns its own addresses
-            // only over ordinary links.
+            // A shortcut is not enough: a peer learns its own addresses only over ordinary links.
             links.is_reached_without_shortcut(peer)
                 || is_linked && directory.is_dialable(peer, &ctx.sites)
                 || banned.contains(peer)

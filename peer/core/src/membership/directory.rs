@@ -1,9 +1,7 @@
-//! `Directory`: this peer's view of the network, which other subsystems read. It holds the records (signed
-//! self-descriptions) of all known peers (the *members*), and the *grid* that follows from them: the division
-//! of the peers into rows, through which transactions spread.
+//! `Directory`: this peer's view of the network, which other subsystems read. It holds the records of all
+//! members, and the grid that follows from them.
 //!
-//! A *site* is a group of nearby peers, such as one cluster. In a network of several sites each site has its
-//! own grid, and the members of other sites are *foreign*.
+//! In a network of several sites each site has its own grid, and the members of other sites are *foreign*.
 //!
 //! The number of rows (the *row count*) grows with the number of peers. When it changes, links for the new
 //! count are dialled at once and the old links are kept, so both sets exist for a while
@@ -36,7 +34,6 @@ const GRID_SWITCH_TIMEOUT: Duration = Duration::from_secs(30);
 /// remaining peers learn of a transaction from announcements of its id, and fetch it.
 const LINKED_PERCENT_MIN: usize = 90;
 
-/// The members and their rows.
 #[derive(Debug)]
 pub(crate) struct Directory {
     me: PeerId,
@@ -136,12 +133,10 @@ impl Directory {
         self.members.known.sum.wrapping_add(self.me.prefix())
     }
 
-    /// The latest record of a member.
     pub(crate) fn record_of(&self, peer: &PeerId) -> Option<&SignedRecord> {
         self.members.get(peer).map(|member| &*member.record)
     }
 
-    /// SPIFFE URI of another peer, if known.
     pub(crate) fn uri_of(&self, peer: &PeerId) -> Option<&str> {
         self.members.get(peer).map(|member| member.record.record.uri.as_str())
     }
@@ -186,7 +181,6 @@ impl Directory {
         self.members.get(peer).is_some_and(|member| member.is_dialable(sites))
     }
 
-    /// The grid for this row count.
     pub(crate) fn grid_of(&self, rows: u32, ctx: &Context) -> Grid {
         let me = (!ctx.config.advertise.is_empty()).then_some(&self.me);
         Grid::new(rows, self.local.as_ref().map_or(&self.members.known.dialable, |local| &local.dialable), me)
@@ -266,7 +260,6 @@ impl Directory {
         true
     }
 
-    /// Switches routing to the wanted grid.
     pub(super) fn use_wanted_rows(&mut self) {
         self.routing_grid = self.wanted_grid.clone();
     }

@@ -1,5 +1,5 @@
-//! Chooses which members to evict when the table of members (known peers) is full. A member's *introducer* is
-//! the peer that first sent its record (its signed self-description).
+//! Chooses which members to evict when the member table is full. A member's *introducer* is the peer that
+//! first sent its record.
 //!
 //! A peer that introduces thousands of members, real or fake, must not crowd out those that other peers
 //! introduce. So members are grouped by introducer, and those of the most frequent introducer by the network
@@ -90,7 +90,6 @@ impl EvictionQuota {
     }
 }
 
-/// The group with the most members.
 fn largest_group(counts: &[u16; GROUPS]) -> u8 {
     (0..=u8::MAX).max_by_key(|group| counts[usize::from(*group)]).unwrap_or(0)
 }

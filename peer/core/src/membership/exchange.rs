@@ -1,6 +1,5 @@
-//! `Exchange`: compares records (the signed self-descriptions of peers) with a linked peer, and so repairs
-//! what gossip missed. It runs on new links, within a rate limit, and with a random link on
-//! `Timer::Exchange`.
+//! `Exchange`: compares records with a linked peer, and so repairs what gossip missed. It runs on new links,
+//! within a rate limit, and with a random link on `Timer::Exchange`.
 //!
 //! A request lists a short id for each record that the requester has. The answer contains the records that
 //! the list lacks.

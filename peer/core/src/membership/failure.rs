@@ -1,10 +1,10 @@
-//! Failure detection for members (the other known peers): failed dials, lost links, and how long each member
-//! has been unreachable. `Connector` records these in `Contacts`, and asks it when a member may be dialled
-//! again and when to forget a member.
+//! Failure detection for members: failed dials, lost links, and how long each member has been unreachable.
+//! `Connector` records these in `Contacts`, and asks it when a member may be dialled again and when to forget
+//! a member.
 //!
 //! A member is *suspected* from a lost link, a failed dial or another peer's report until its next sign of
-//! life. It is *gone* once a dial was not answered, or if it cannot be dialled at all. It is *forgotten*
-//! (dropped from the member table) after it has been unreachable for about `forget_after`, a configured time.
+//! life. It is *gone* once a dial was not answered, or if it cannot be dialled at all. It is forgotten after
+//! it has been unreachable for about the configured time `forget_after`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -69,9 +69,7 @@ pub(crate) struct Contact {
 }
 
 impl Contact {
-    /// Whether the member may be gone: its link was lost, a dial failed or another peer has reported it, with
-    /// no sign of life since. Such a member is dialled even if this peer needs no link to it for spreading
-    /// transactions.
+    /// A suspected member is dialled even if the grid needs no link to it.
     pub(crate) fn is_suspected(&self) -> bool {
         self.unreachable.is_some()
     }
@@ -93,7 +91,7 @@ impl Contact {
 #[derive(Debug, Default)]
 pub(crate) struct Contacts {
     pub(super) all: BTreeMap<PeerId, Contact>,
-    /// Members that may be gone. Indexed separately because they are few and are checked before every dial.
+    /// Indexed separately, because suspected members are few and are checked before every dial.
     suspected: BTreeSet<PeerId>,
     /// Members being dialled; also few.
     pub(super) dialled: BTreeSet<PeerId>,
@@ -104,12 +102,11 @@ impl Contacts {
         self.all.get(peer)
     }
 
-    /// Whether the member may be gone: it has been unreachable, with no sign of life since.
     pub(crate) fn is_suspected(&self, peer: &PeerId) -> bool {
         self.get(peer).is_some_and(Contact::is_suspected)
     }
 
-    /// Members that may be gone, by id.
+    /// The suspected members, by id.
     pub(crate) fn suspected(&self) -> impl Iterator<Item = (&PeerId, &Contact)> {
         self.suspected.iter().filter_map(|peer| self.all.get_key_value(peer))
     }
@@ -179,7 +176,6 @@ impl Contacts {
         }
     }
 
-    /// The backoff of every member.
     pub(super) fn retries_mut(&mut self) -> impl Iterator<Item = &mut Retry> {
         self.all.values_mut().map(|contact| &mut contact.retry)
     }
@@ -269,7 +265,6 @@ impl Contacts {
         }
     }
 
-    /// Drops all state about the member.
     pub(crate) fn forget(&mut self, peer: &PeerId) {
         self.all.remove(peer);
         self.suspected.remove(peer);
@@ -287,8 +282,8 @@ impl Contacts {
         true
     }
 
-    /// Marks an unlinked member as possibly gone and blocks dials until `next`. Returns whether it was not
-    /// marked before.
+    /// Marks an unlinked member as suspected and blocks dials until `next`. Returns whether it was not
+    /// suspected before.
     pub(crate) fn suspect(&mut self, peer: PeerId, now: Time, next: Time, can_be_dialled: bool) -> bool {
         let contact = self.all.entry(peer).or_default();
         let is_new = contact.unreachable.is_none();

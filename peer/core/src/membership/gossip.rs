@@ -1,11 +1,10 @@
-//! Spreads membership changes by gossip. `Gossip` queues new *records* (the signed self-descriptions of
-//! peers) and reports of unreachable peers, and forwards them in batches on `Timer::MembershipGossip`.
+//! Spreads membership changes by gossip. `Gossip` queues new records and reports of unreachable peers, and
+//! forwards them in batches on `Timer::MembershipGossip`.
 //!
 //! Each peer forwards an item once, over a few of its links, so the item reaches all peers in a few hops. A
 //! peer that misses a record gets it from the periodic comparison in `exchange.rs`.
 //!
-//! *News* are the records that wait to be forwarded. The *fan-out* is the number of links that an item is
-//! sent on.
+//! *News* are the records that wait to be forwarded.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -66,7 +65,6 @@ pub(crate) struct Gossip {
 }
 
 impl Gossip {
-    /// Sizes of the bounded collections.
     pub(super) fn sizes(&self) -> [Size; 2] {
         [
             Size { name: "records to forward", len: self.news.len(), max: NEWS_MAX },
@@ -111,9 +109,8 @@ impl Gossip {
     /// Forwards queued records and reports of missing members.
     pub(crate) fn send_batch(&mut self, directory: &Directory, links: &mut Links, ctx: &mut Context) {
         let mut all: Vec<LinkId> = links.active_links().iter().map(|(_, link)| *link).collect();
-        // A shortcut (a link over a LAN or through NATs) carries news only if one of its ends is cut off from
-        // the wider network. A remote peer shows that it is cut off by asking this peer to keep the heartbeat
-        // on the link (`is_watch_link`).
+        // A shortcut carries news only if one of its ends is cut off from the wider network. A remote peer
+        // shows that it is cut off by asking this peer to keep the heartbeat on the link (`is_watch_link`).
         if !links.is_cut_off() {
             for spare in links.shortcuts().filter(|session| !session.is_watch_link()) {
                 all.retain(|link| *link != spare.link);

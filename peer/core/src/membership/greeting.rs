@@ -1,8 +1,5 @@
-//! Compares the *hello*, the first message of a new link, with what this peer knows about the remote peer.
-//!
-//! A *record* is a peer's signed description of itself, and the hello usually has one. Its *incarnation*
-//! numbers the starts of the peer. A *tombstone* keeps the last record of a peer that has left or was
-//! forgotten, and rejects older ones.
+//! Compares the hello of a new link with what this peer knows about the remote peer. The hello usually
+//! carries the remote peer's record.
 
 use super::directory::Directory;
 use super::failure::Contacts;

@@ -1,6 +1,5 @@
-//! The map of all members (known peers) except the local peer, each with its newest record, the description
-//! that it has signed of itself. Digests and counts over the members are updated with each change, so that
-//! two peers can compare their members without a scan.
+//! The map of all members except the local peer, each with its newest record. Digests and counts over the
+//! members are updated with each change, so that two peers can compare their members without a scan.
 //!
 //! Peers that start with the same records share one map, copied on write. This matters only in the simulator,
 //! where thousands of peers would otherwise each build and keep a map of thousands of members.
@@ -87,8 +86,7 @@ pub struct KnownRecords {
     /// Wrapping sum of the members' id prefixes. It changes only when a member is added or removed. Pings
     /// carry it, with this peer's own id added.
     pub(crate) sum: u64,
-    /// Number of members with an address in each of `ROWS_MAX` rows (groups by id); empty until the first
-    /// member is added.
+    /// Number of members with an address in each of `ROWS_MAX` rows; empty until the first member is added.
     pub(crate) dialable: Vec<u16>,
     /// Number of members without an address.
     pub(crate) hidden: u16,
@@ -127,7 +125,6 @@ impl KnownRecords {
         self.all.iter().filter(|(peer, _)| self.excluded.as_ref() != Some(*peer))
     }
 
-    /// Members with ids in this range.
     pub(crate) fn range(&self, ids: RangeInclusive<PeerId>) -> impl Iterator<Item = (&PeerId, &Member)> {
         self.all.range(ids).filter(|(peer, _)| self.excluded.as_ref() != Some(*peer))
     }

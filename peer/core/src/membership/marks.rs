@@ -1,5 +1,4 @@
-//! Finds the difference between two peers' sets of *records*, the signed self-descriptions of the peers that
-//! they know.
+//! Finds the difference between two peers' sets of records.
 //!
 //! The requesting peer lists a short id, or *mark*, for each record that it has. From that list the other
 //! peer works out which records to send, and whether it lacks any itself.

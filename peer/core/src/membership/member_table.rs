@@ -1,9 +1,8 @@
-//! `MemberTable`: the newest verified record (signed self-description) of every known peer, or *member*, and
-//! tombstones of those that are gone. It decides whether a received record changes anything, and knows
-//! nothing of links.
+//! `MemberTable`: the newest verified record of every member, and tombstones of the members that are gone
+//! (`tombstones.rs`). It decides whether a received record changes anything, and knows nothing of links.
 //!
-//! A *tombstone* keeps the old record of a former member from adding that member again. The table has a size
-//! limit; `eviction.rs` sorts the members into groups, and a full table evicts from the largest group.
+//! The table has a size limit; `eviction.rs` sorts the members into groups, and a full table evicts from the
+//! largest group.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -48,7 +47,6 @@ pub(crate) struct MemberTable {
 }
 
 impl MemberTable {
-    /// Sizes of the bounded collections.
     pub(crate) fn sizes(&self) -> [Size; 2] {
         [Size { name: "members", len: self.known.len(), max: KNOWN_MEMBERS_MAX }, self.tombstones.size()]
     }

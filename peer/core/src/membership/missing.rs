@@ -1,5 +1,4 @@
-//! Handles reports that a member (a known peer) is missing. A peer that receives a report dials the member to
-//! confirm it.
+//! Handles reports that a member is missing. A peer that receives a report dials the member to confirm it.
 //!
 //! This is like SWIM's suspicion messages (Das, Gupta, Motivala, DSN 2002), but a report is not trusted. It
 //! only makes the receiver dial a member that it has no link to, and the receiver forwards it only if that
@@ -7,8 +6,7 @@
 //!
 //! A member that cannot be dialled, at all or from other sites, is reported by the peers whose links to it
 //! were lost and not restored, and every receiver that cannot dial it forwards the report. If the member is
-//! alive, it receives the report too and signs a newer record (signed self-description), as SWIM's members
-//! refute a suspicion.
+//! alive, it receives the report too and signs a newer record, as SWIM's members refute a suspicion.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -119,8 +117,7 @@ fn suspect_member(
     let known = &member.record.record;
     let can_be_dialled = member.is_dialable(&ctx.sites);
     // If the member can be dialled, a dial decides, so the report counts even if the same process has signed
-    // a newer record. If it cannot be dialled, any newer record refutes the report. The incarnation
-    // identifies the process, and the sequence numbers its records.
+    // a newer record. If it cannot be dialled, any newer record refutes the report.
     let is_applicable = if can_be_dialled {
         known.incarnation <= missing.incarnation
     } else {

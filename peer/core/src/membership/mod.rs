@@ -1,9 +1,9 @@
-//! Network membership: discovers peers, exchanges their *records* (signed self-descriptions), dials them and
-//! forgets unreachable ones.
+//! Network membership: discovers peers, exchanges their records, dials them and forgets unreachable ones.
 //!
-//! The known peers, or *members*, are divided into the rows of a *grid*, which decides which links this peer
-//! needs: to all of its own row, and a few into each other row. A link that the grid does not need is a
-//! *visit*. A member that stays unreachable is *forgotten*: it is dropped from the member table.
+//! The grid decides which links this peer needs: to all members of its own row, and a few into each other
+//! row. A link that the grid does not need is a *visit*. A member that stays unreachable is *forgotten*: it
+//! is dropped from the member table. For *cut off* see `Links::is_cut_off`, and for *shortcut* see
+//! `Session::is_shortcut`.
 //!
 //! | part | owns | timer |
 //! |---|---|---|
@@ -81,22 +81,20 @@ pub use self::known_records::KnownRecords;
 pub(crate) use self::own_record::SignReason;
 pub(crate) use self::verification::{ReceivedRecord, RecordSource};
 
-/// A routed record (a renewal that is relayed row by row, see `renewals.rs`) that arrives sooner than this
-/// after the same peer's previous record is treated as gossip, whose rate is limited. Guess.
+/// A routed record (see `RecordSource::Routed`) that arrives sooner than this after the same peer's previous
+/// record is treated as gossip, whose rate is limited. Guess.
 const RELAY_PAUSE: Duration = Duration::from_secs(10);
 /// A member whose record was not renewed for this many refresh intervals is forgotten, even if this peer
 /// never dials it. A linked member is kept.
 const LEASE_REFRESHES: u32 = 4;
 
-/// What the subsystem that spreads transactions borrows for one input: the members and their grid, the links
-/// to some of them, and the context with the time, the configuration and the queue of outputs.
+/// What dissemination borrows while it handles one input.
 pub(crate) struct Network<'a> {
     pub(crate) directory: &'a Directory,
     pub(crate) links: &'a mut Links,
     pub(crate) ctx: &'a mut Context,
 }
 
-/// The membership subsystem.
 #[derive(Debug)]
 pub(crate) struct Membership {
     pub(crate) directory: Directory,
@@ -139,17 +137,14 @@ impl Membership {
         self.exchange.schedule(&self.directory, ctx);
     }
 
-    /// Bundles the directory with the links and the context, for the subsystem that spreads transactions.
     pub(crate) fn network<'a>(&'a self, links: &'a mut Links, ctx: &'a mut Context) -> Network<'a> {
         Network { directory: &self.directory, links, ctx }
     }
 
-    /// This peer's hello, the first frame on a new link.
     pub(crate) fn hello(&self, ctx: &Context) -> Hello {
         handshake::hello(self.directory.routing_grid.rows, self.directory.own().cloned(), ctx)
     }
 
-    /// Replaces this peer's advertised addresses.
     pub(crate) fn set_addresses(&mut self, mut addresses: Vec<Address>, ctx: &mut Context) {
         addresses.truncate(RECORD_ADDRESSES_MAX);
         if addresses != ctx.config.advertise {
@@ -167,7 +162,6 @@ impl Membership {
         }
     }
 
-    /// Requests a signature for this peer's current record.
     pub(crate) fn sign_record(&mut self, reason: SignReason, ctx: &mut Context) {
         self.own_record.sign(reason, &mut self.rival_watch, ctx);
     }
@@ -525,7 +519,6 @@ impl Membership {
         ctx.wake_in(Timer::Dial, DIAL_PAUSE);
     }
 
-    /// Handles the end of a link.
     pub(crate) fn link_ended(&mut self, session: &Session, reason: &str, links: &Links, ctx: &mut Context) {
         self.exchange.link_ended(session.link);
         if !links.is_linked(&session.peer.id) {
@@ -549,12 +542,10 @@ impl Membership {
         }
     }
 
-    /// Emits an event if this peer's connectivity state has changed.
     pub(crate) fn note_state(&mut self, links: &Links, ctx: &mut Context) {
         self.connector.dial_scheduler.note_state(&self.directory, links, ctx);
     }
 
-    /// Sizes of the bounded collections.
     pub(crate) fn sizes(&self, ctx: &Context) -> impl Iterator<Item = Size> {
         let Connector { dial_scheduler, extra_links, .. } = &self.connector;
         let sizes = [self.missing.size(), self.verifications.size(), extra_links.size(ctx)];
@@ -569,8 +560,7 @@ impl Membership {
         .chain(sizes)
     }
 
-    /// The number of requests to the driver (signatures, verifications and dials) whose results are still
-    /// pending.
+    /// The number of signatures, verifications and dials whose results are still pending.
     pub(crate) fn effects_under_way(&self) -> usize {
         self.own_record.operations.len()
             + self.verifications.operations.len()

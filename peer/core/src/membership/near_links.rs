@@ -1,12 +1,12 @@
 //! Finds low-latency links in a widely spread network whose peers have no `site` setting
 //! (docs/internals/dissemination.md).
 //!
-//! Peers are grouped into *rows* by their ids. This peer has two links into each other row, and sends
-//! transactions over the faster one. By chance, both links may lead to the other side of the world.
+//! This peer has two links into each other row of the grid, and sends transactions over the faster one. By
+//! chance, both links may lead to the other side of the world.
 //!
 //! This peer is linked to every peer of its own row, so it knows what round-trip time is achievable. If all
-//! links into another row are much slower, it opens a trial link (a *visit*) to one more peer of that row. It
-//! keeps the link if it is the fastest into that row. The search ends after a few rounds.
+//! links into another row are much slower, it opens a visit to one more peer of that row. It keeps the link
+//! if it is the fastest into that row. The search ends after a few rounds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -85,7 +85,6 @@ impl NearLinks {
     /// first.
     fn evaluate_links(&mut self, directory: &Directory, links: &Links, ctx: &Context) -> Vec<u32> {
         let grid = &directory.wanted_grid;
-        // The head is the peer that relays this peer's transactions to the rest of its row.
         let can_be_head = |session: &&Session| {
             session.reachable
                 && session.transport != TransportKind::Relayed

@@ -1,5 +1,4 @@
-//! `OwnRecord`: numbers this peer's *record*, its signed self-description (addresses, site, software), and
-//! requests its signature.
+//! `OwnRecord`: numbers this peer's record, and requests its signature.
 //!
 //! The peer signs a new record when its content changes, when other peers may have forgotten it, and
 //! periodically: a member whose record is not renewed is forgotten. One signature is pending at a time.
@@ -16,7 +15,6 @@ use crate::message::Missing;
 use crate::types::bounds::PUBLISHED_AHEAD_MS_MAX;
 use crate::types::{Now, OpId, Time, WallTime};
 
-/// Why this peer signs a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SignReason {
     /// The content has changed, or other peers need a newer record.
@@ -35,7 +33,6 @@ impl SignReason {
     }
 }
 
-/// Whether a signature is pending.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 enum Signing {
     #[default]
@@ -62,8 +59,8 @@ impl OwnRecord {
     /// Requests a signature for this peer's current record.
     pub(super) fn sign(&mut self, reason: SignReason, rival_watch: &mut RivalWatch, ctx: &mut Context) {
         let leaving = reason == SignReason::Leaving;
-        // The incarnation numbers this start of the peer. It may have to be raised above that of another
-        // process that has used the same identity.
+        // The incarnation may have to be raised above that of another process that has used the same
+        // identity.
         let incarnation = rival_watch.choose_incarnation(leaving, ctx);
         let Some(sequence) = self.begin_signing(ctx.now.wall) else { return };
         let keeping = Keeping { is_draining: ctx.lifecycle.is_draining, ..ctx.config.keeping() };

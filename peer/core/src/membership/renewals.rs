@@ -1,9 +1,7 @@
-//! Spreads the periodic renewal of a peer's record (its signed self-description), which shows that the peer
-//! is still alive.
+//! Spreads the periodic renewal of a peer's record, which shows that the peer is still alive.
 //!
-//! Peers are divided into *rows*. The renewing peer sends the record to its own row and to one peer of every
-//! other row, the *head*, which relays it within that row. So each peer gets one copy, where gossip brings
-//! four or more.
+//! The renewing peer sends the record to its own row and to a head in every other row, which relays it within
+//! that row. So each peer gets one copy, where gossip brings four or more.
 //!
 //! Nothing is resent. A peer that is missed gets the renewal in its next exchange of records, before the
 //! earlier one expires.

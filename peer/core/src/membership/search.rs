@@ -1,8 +1,7 @@
 //! Looks for the peers that were forgotten in the last week, by dialling one of them now and then.
 //!
-//! A peer is *forgotten* when it has been unreachable for too long. When it returns, it may be unable to
-//! announce itself: the other peers are behind NATs or it has forgotten them too, and its bootstrap peer is
-//! away.
+//! When a forgotten peer returns, it may be unable to announce itself: the other peers are behind NATs or it
+//! has forgotten them too, and its bootstrap peer is away.
 //!
 //! One successful dial by any peer is enough, because gossip does the rest. So the larger the network, the
 //! more seldom each peer dials.
@@ -57,7 +56,6 @@ impl Search {
         let chosen = absent
             .iter()
             .min_by_key(|(_, absence)| ctx.rng.random_range(0..(*absence + PAUSE_MAX).as_micros() as u64));
-        // A peer is shut out if it is banned, revoked or removed from the network.
         if let Some((signed, _)) = chosen
             && !connector.is_shut_out(&signed.peer)
             && let Some(address) = signed.record.addresses.choose(&mut ctx.rng)

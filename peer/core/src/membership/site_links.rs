@@ -1,9 +1,8 @@
 //! Chooses the extra links that keep a site reachable when none of its peers can be dialled from outside (a
 //! *closed* site).
 //!
-//! A *site* is a group of peers that are close to each other, such as one cluster. The peers of a closed site
-//! dial the *exposed* peers of other sites, that is, those that accept connections from outside. Transactions
-//! then enter the closed site over these links (docs/internals/sites.md).
+//! The peers of a closed site dial the *exposed* peers of other sites, that is, those that accept connections
+//! from outside. Transactions then enter the closed site over these links (docs/internals/sites.md).
 
 use super::directory::Directory;
 use crate::context::Context;

@@ -1,9 +1,8 @@
 //! Remembers the peers that have left the network, or that this peer has dropped from its member table.
 //!
-//! Other peers may still gossip the last *record* (signed self-description) of such a peer. A tombstone stops
-//! that record from adding the peer again. The tombstone is removed when a newer record arrives, or when a
-//! dropped peer connects and sends its record itself. Tombstones do not expire; only `TOMBSTONES_MAX`
-//! limits them.
+//! Other peers may still gossip the last record of such a peer. A *tombstone* stops that record from adding
+//! the peer again. The tombstone is removed when a newer record arrives, or when a dropped peer connects and
+//! sends its record itself. Tombstones do not expire; only `TOMBSTONES_MAX` limits them.
 //!
 //! After a network partition, each side has dropped peers that are still alive. So a dropped peer is dialled
 //! again when another peer still offers its record, and now and then by `Search`.
@@ -32,8 +31,7 @@ const SEARCH_PERIOD: Duration = Duration::from_secs(7 * 24 * 3600);
 
 #[derive(Debug)]
 struct Tombstone {
-    /// The peer's last record. Its version is the incarnation, which grows with each start of the peer, and
-    /// the sequence, which grows with each record.
+    /// The peer's last record. Its version is the pair of its incarnation and its sequence.
     last: Arc<SignedRecord>,
     /// When the peer left or was forgotten.
     at: Time,
@@ -52,7 +50,7 @@ impl Tombstone {
     }
 }
 
-/// One tombstone for each peer that has left or was *forgotten*, that is, dropped as unreachable.
+/// One tombstone for each peer that has left or was forgotten.
 #[derive(Debug, Default)]
 pub(super) struct Tombstones {
     all: BTreeMap<PeerId, Tombstone>,

@@ -1,6 +1,5 @@
-//! Holds received *records* (the signed self-descriptions of peers) while the driver (the code that does the
-//! I/O) verifies their signatures and certificates. Gossip brings several copies of each record, so a copy
-//! that arrives meanwhile is dropped.
+//! Holds received records while the driver verifies their signatures and certificates. Gossip brings several
+//! copies of each record, so a copy that arrives meanwhile is dropped.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,15 +14,13 @@ use crate::view::Size;
 /// later.
 const VERIFICATIONS_MAX: usize = 4096;
 
-/// How a record has arrived.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RecordSource {
     /// In the answer to a request.
     Response,
     /// Forwarded by gossip, or in the hello that opens a link.
     Gossip,
-    /// As a periodic renewal, sent to one peer of each row (group of peers) and relayed within the row; see
-    /// `renewals.rs`.
+    /// As a periodic renewal, sent to one peer of each row and relayed within the row; see `renewals.rs`.
     Routed,
 }
 
@@ -46,7 +43,6 @@ pub(crate) struct ReceivedRecord {
     pub(crate) source: RecordSource,
 }
 
-/// The pending verifications.
 #[derive(Debug, Default)]
 pub(crate) struct RecordVerifications {
     /// Incarnation and sequence of the newest record of each peer that is being verified.
@@ -73,7 +69,6 @@ impl RecordVerifications {
         ctx.output(Output::Verify { op, item: Verifiable::Record(record) });
     }
 
-    /// Ends a verification and returns its record.
     pub(super) fn end(&mut self, op: OpId) -> Option<ReceivedRecord> {
         let received = self.operations.end(op)?;
         if self.newest.get(&received.record.peer) == Some(&version(&received.record)) {
@@ -83,8 +78,7 @@ impl RecordVerifications {
     }
 }
 
-/// The order of one peer's records: a higher value is newer. The incarnation grows with each start of the
-/// peer, and the sequence with each record that it signs.
+/// The order of one peer's records: a higher value is newer.
 fn version(record: &SignedRecord) -> (u64, u64) {
     (record.record.incarnation, record.record.sequence)
 }

@@ -21,7 +21,6 @@ const DIALS_START: usize = 4;
 /// handshakes.
 const DECREASE_INTERVAL_MIN: Duration = Duration::from_secs(2);
 
-/// The current limit and its growth state.
 #[derive(Debug)]
 pub(crate) struct DialWindow {
     /// Number of concurrent dials allowed.
@@ -30,7 +29,6 @@ pub(crate) struct DialWindow {
     slow_from: usize,
     /// Successful dials since the width last changed.
     answered: usize,
-    /// When the width was last halved.
     halved_at: Option<Time>,
 }
 

@@ -1,17 +1,10 @@
 //! `HolderTracker`: follows the facts that decide whose copies of this peer's transactions count as a
-//! delivery. It learns them from links and from *records*, the peers' signed descriptions of themselves.
-//!
-//! A *holder* is a peer that may store such copies, and only a copy at a holder of the best rank counts. A
-//! holder that keeps transactions for longer than this peer ranks first. If this peer reaches other sites
-//! only by dialling out, a holder outside its LAN also ranks above one inside. A holder on this peer's node
-//! ranks last.
+//! delivery. It learns them from links and from records. `retention/holder.rs` explains how holders are
+//! ranked by these facts.
 //!
 //! Each link has the facts about its remote peer. The `HolderTable` remembers the holders that this peer must
 //! wait for even while they are away. It forgets a holder that leaves the network, is removed, or is banned
 //! by the administrator.
-//!
-//! A holder's `keeping` is the retention that it announces. It also says whether the holder *drains*, which
-//! means that it is handing its own transactions over to other peers.
 
 use super::Peer;
 use crate::context::Context;
@@ -76,8 +69,8 @@ impl<'a> HolderTracker<'a> {
             holder.is_uplink = false;
         } else if session.transport != TransportKind::Relayed {
             holder.distance = Distance::Outside;
-            // An *uplink* is a peer that this peer has dialled outside its LAN, over a link that is neither
-            // punched nor relayed. It stays one until it is met on the LAN, even if it dials the next link.
+            // A peer that was dialled over an ordinary link stays an uplink until it is met on the LAN, even
+            // if it dials the next link.
             holder.is_uplink |= session.dialled && session.is_ordinary();
         }
         self.store(peer, holder);

@@ -1,6 +1,5 @@
-//! Updates all affected subsystems when a link (a connection to another peer) changes state. There are three
-//! such events: the connection opens, the handshake makes it the active link to the remote peer, and the
-//! connection ends.
+//! Updates all affected subsystems when a link changes state. There are three such events: the connection
+//! opens, the handshake makes it the active link to the remote peer, and the connection ends.
 
 use super::Peer;
 use super::holders::HolderTracker;
@@ -16,7 +15,6 @@ use crate::types::{LinkId, PeerId, Time};
 /// The transport has opened a link.
 pub(super) fn open_link(local: &mut Peer, up: LinkUp) {
     let Peer { context: ctx, links, membership, trust, .. } = local;
-    // A visit is a link that this peer has dialled although it does not need the link to spread transactions.
     let visit = match up.opened {
         LinkOrigin::Dialled(op) => membership.connector.dial_answered(op, &up.peer, ctx),
         _ => false,
@@ -49,8 +47,8 @@ pub(super) fn receive_hello(local: &mut Peer, link: LinkId, peer: PeerId, hello:
     match links.choose_active(&ctx.me, link) {
         None => return,
         Some(LinkChoice::Loses(other)) => {
-            // The incarnation grows with each start of a peer. So the new link comes from an earlier process
-            // with the same identity, and two such processes may be running.
+            // The new link comes from an earlier process with the same identity, so two such processes may be
+            // running.
             if links.get(other).is_some_and(|other| other.incarnation > hello.incarnation) {
                 membership.superseded_links.supersede_link(
                     link,
@@ -62,8 +60,8 @@ pub(super) fn receive_hello(local: &mut Peer, link: LinkId, peer: PeerId, hello:
                 );
             }
             if [link, other].iter().any(|id| links.get(*id).is_some_and(Session::is_shortcut)) {
-                // A shortcut is a link over a LAN or through NATs. The remote peer may have a new address and
-                // have lost the link that stays, so check that link with a ping.
+                // The remote peer may have a new address and have lost the link that stays, so check that
+                // link with a ping.
                 links.ping(other, ctx);
                 local.traversal.link_ready(link, links, ctx);
             }
@@ -80,8 +78,8 @@ pub(super) fn receive_hello(local: &mut Peer, link: LinkId, peer: PeerId, hello:
     membership.link_ready(link, hello, links, ctx);
     local.traversal.link_ready(link, links, ctx);
     registers::link_ready(link, &peer, links, ctx);
-    // The quarantine holds transactions whose signer is not trusted. Let them be requested again: the remote
-    // peer may have signed its transactions again while there was no link to push them over.
+    // Let the quarantined transactions of this origin be requested again: the remote peer may have signed its
+    // transactions again while there was no link to push them over.
     for id in local.trust.quarantine.published_by(peer) {
         dissemination.seen.end_refusal(&id);
     }
@@ -137,7 +135,6 @@ pub(super) fn check_liveness(local: &mut Peer, due: Time) {
     }
 }
 
-/// Handles a jump of the wall clock.
 pub(super) fn handle_clock_jump(local: &mut Peer) {
     let Peer { context: ctx, links, membership, dissemination, .. } = local;
     let now = ctx.now;

@@ -76,8 +76,6 @@ fn dispatch(local: &mut Peer, link: LinkId, peer: PeerId, sequence: u64, message
             membership.answer_records_request(link, request, links, ctx);
         }
         Message::Records { records, news, routed } => {
-            // A record is a peer's signed description of itself. The flags say whether the records answer a
-            // request, are gossip (`news`), or are periodic renewals that are relayed row by row (`routed`).
             let source = RecordSource::of(news, routed);
             for record in records {
                 if let Some(session) = links.get_mut(link) {

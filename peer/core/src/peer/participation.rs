@@ -1,10 +1,17 @@
-//! Handles a request for this peer to leave, suspend or rejoin a private register. The change takes effect
-//! immediately, and is saved together with the register's signed member lists (its declarations).
+//! Makes this peer leave, suspend or rejoin a private register (see `Participation`). A change takes effect
+//! immediately, and is saved together with the register's declarations.
 //!
-//! A peer that *leaves* deletes the register's transactions, *purges* their bodies from its disk, and then
-//! confirms that to the other members. A peer *suspends* a register if it cannot follow an *erasure*, a
-//! signed order to delete bodies. `Participation::Declared` is the normal state, in which only the
-//! declarations decide whether this peer takes part.
+//! Leaving takes four steps:
+//!
+//! 1. The caller looks for transactions of which this peer has the only copy (`check_copies`), unless the
+//!    administrator forces the leave.
+//! 2. `change` marks the register as left, and tells the other members that this peer now refuses it.
+//! 3. The store saves that, and deletes the register's transactions. `register_saved` then requests a purge,
+//!    which removes their bodies from the disk (`erasures/purge.rs`).
+//! 4. After the purge, this peer confirms to the other members that it has left, so that erasures no longer
+//!    wait for it.
+//!
+//! The administrator requests a leave or a rejoin. The peer suspends a register by itself (`suspend`).
 
 use super::Peer;
 use crate::context::Signal;
@@ -20,19 +27,20 @@ pub(super) fn start(local: &mut Peer) {
         ctx.registers.iter().map(|(id, register)| (*id, register.has_transactions)).collect();
     for (id, has_transactions) in all {
         if ctx.registers.participation(&id) != Participation::Left {
-            // This peer may have rejoined without yet retracting its confirmation that it has left.
+            // If this peer stopped just after it had rejoined, its confirmation that it has left still
+            // stands.
             erasures.purges.retract_leaving(id, ctx);
         } else if has_transactions || !ctx.erasures.confirmation_of(&id, &ctx.me).has_left() {
-            // Saving a register that was left makes the store delete its transactions, and leads to
-            // `register_saved`. `None`: no caller waits for the result.
+            // The leave is unfinished. Saving the register again makes the store delete its transactions, and
+            // leads to `register_saved`. `None`: no caller waits for the result.
             registers.save(id, None, ctx);
         }
     }
 }
 
-/// Compares the register with each linked member, to find the transactions of which this peer has the only
-/// copy. `is_new` begins a new check, which ignores the results of earlier comparisons. The caller polls the
-/// register's view for the result. Submissions continue during a check.
+/// Queues a round with each linked member, to find the transactions of which this peer has the only copy.
+/// `is_new` begins a new check, which ignores the results of earlier rounds. The caller polls
+/// `RegisterView::uncovered` for the result. Submissions continue during a check.
 pub(super) fn check_copies(local: &mut Peer, id: RegisterId, is_new: bool) {
     let Peer { context: ctx, links, sync, durability, .. } = local;
     let Some(members) = ctx.registers.get(&id).map(|register| register.members.clone()) else { return };
@@ -53,9 +61,10 @@ pub(super) fn change(local: &mut Peer, token: u64, id: RegisterId, change: Parti
     }
 }
 
-/// The participation that results from a change, or the reason why the change is refused. A leave is checked
-/// only for this peer's own undelivered submissions. The caller has already looked for other transactions
-/// without a second copy, with `check_copies`.
+/// The participation that results from a change, or the reason why the change is refused.
+///
+/// A leave is refused only while a submission to the register is under way or in the outbox. The caller has
+/// already used `check_copies` to look for other transactions without a second copy.
 fn decide(local: &Peer, id: RegisterId, change: ParticipationChange) -> Result<Participation, String> {
     let table = &local.context.registers;
     let name = &table.get(&id).ok_or("another register has just taken its name: try again")?.name;
@@ -77,12 +86,14 @@ fn decide(local: &Peer, id: RegisterId, change: ParticipationChange) -> Result<P
     }
 }
 
-/// Stops serving a register in which this peer cannot follow an erasure.
+/// Stops serving a register because this peer has no room to record an erasure of it. The peer would
+/// otherwise hand out bodies that the other members have deleted.
 pub(super) fn suspend(local: &mut Peer, id: RegisterId) {
     apply(local, id, Participation::Suspended, None);
 }
 
-/// Sets and saves the participation, and tells the other members. `token` identifies the request to answer.
+/// Sets and saves the participation, and tells the other members. `token` identifies the request that is
+/// answered once the change is durable; `None` if no caller waits.
 fn apply(local: &mut Peer, id: RegisterId, participation: Participation, token: Option<u64>) {
     let Peer { context: ctx, links, registers, erasures, dissemination, .. } = local;
     let is_new = ctx.registers.participation(&id) != participation;
@@ -95,11 +106,12 @@ fn apply(local: &mut Peer, id: RegisterId, participation: Participation, token: 
     if participation.is_withdrawn() {
         withdrawal::notify_members(id, links, ctx);
     } else {
-        // The cache of known ids may still list transactions that the store deleted when this peer left.
+        // This peer takes part again. The cache of known ids may still list transactions that the store
+        // deleted when this peer left, and would keep them from being fetched again.
         dissemination.seen.forget_private();
         erasures.purges.retract_leaving(id, ctx);
-        // Send the declarations at once (`true`), with no removed members to notify. A member that gets the
-        // declarations forgets that this peer has refused them.
+        // A member that gets the declarations forgets that this peer has refused the register. `true`: send
+        // them at once. `&[]`: no member was removed.
         registers.spread(id, true, &[], links, ctx);
     }
 }
@@ -112,8 +124,7 @@ pub(super) fn register_saved(local: &mut Peer, id: RegisterId) {
         && let Some(register) = ctx.registers.get_mut(&id)
     {
         register.has_transactions = false;
-        // The outbox lists own transactions that are not known to be delivered. Those of this register are
-        // deleted, and can no longer be delivered.
+        // The deleted transactions can no longer be delivered, so take them out of the outbox.
         durability.outbox.list_again(id);
         durability.discard_outbox(&durability.outbox.ids_in(id), ctx);
         erasures.purges.request(id, ctx);

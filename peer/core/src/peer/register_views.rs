@@ -3,11 +3,9 @@
 //!
 //! The status combines three sources:
 //!
-//! - The register table has the members and their roles, taken from the lists that the owners sign
-//!   (*declarations*).
+//! - The register table has the members and their roles.
 //! - The links show which members are connected, and which refuse the register.
-//! - The *quarantine* holds transactions whose signer this peer does not trust. A register with such
-//!   transactions is reported as incomplete.
+//! - The quarantine shows which registers are incomplete, because it has some of their transactions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -85,7 +83,6 @@ impl<'a> RegisterViews<'a> {
         let Self { links, membership, ctx, .. } = self;
         let none = RegisterErasures::default();
         let known = ctx.erasures.get(&id).unwrap_or(&none);
-        // An erasure is a signed order to delete bodies, and its mark is a short hash that identifies it.
         let marks = known.marks_in_order();
         let member = |uri: &str| {
             let peer = PeerId::of_uri(uri);

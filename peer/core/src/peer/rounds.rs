@@ -1,14 +1,7 @@
-//! `Rounds`: starts and ends *rounds* of reconciliation, in which two peers compare their transactions and
-//! exchange the difference, and applies their results to the other subsystems.
+//! `Rounds`: starts and ends rounds of reconciliation, and applies their results to the other subsystems.
 //!
-//! A round covers either the open registers, or the private registers of which both peers are members. It is
-//! *complete* if the comparison has left nothing out, and *caught up* if this peer has also received all that
-//! it lacked. An idle peer skips most periodic rounds, because the answers to its pings show equal digests of
-//! the stored transactions.
-//!
-//! The *outbox* lists the transactions submitted here that are not known to be delivered. A *sweep* is a
-//! series of rounds that compares the whole store range by range. A peer's *floor* is the publication time
-//! before which it accepts nothing.
+//! An idle peer skips most periodic rounds, because the answers to its pings show equal digests of the stored
+//! transactions (`sync/agreement.rs`).
 
 use super::Peer;
 use crate::context::Context;
@@ -61,7 +54,7 @@ impl<'a> Rounds<'a> {
             && !dissemination.misses.is_lossy()
             && !dissemination.seen.has_refused();
         for (peer, is_skipped) in sync.enqueue_periodic_private(may_skip, links, ctx) {
-            // A digest also starts the comparison of erasures, the signed orders to delete bodies.
+            // A digest also starts the comparison of erasures.
             if !is_skipped || ctx.erasures.iter().next().is_some() {
                 registers::send_digest(&peer, links, ctx);
             }

@@ -2,9 +2,6 @@
 //!
 //! A subsystem may call only lower ones. To notify a higher one, it queues a `Signal` in the `Context`.
 //! `Peer` delivers the queue after each input and each timer.
-//!
-//! Most signals go to `sync`, the reconciliation subsystem, which compares stored transactions with a linked
-//! peer in *rounds*. The *quarantine* holds transactions whose signer is not trusted.
 
 use super::Peer;
 use super::holders::HolderTracker;
@@ -31,9 +28,8 @@ pub(super) fn deliver(peer: &mut Peer) {
             // `peer` holds transactions that are arriving here, so it can supply the rest of their bodies.
             Signal::HeldBy { peer, ids } => dissemination.resume_transfers(peer, &ids, ctx),
             Signal::UnknownCertificate { link, from } => {
-                // A transaction refers to a certificate that comes with its publisher's record (signed
-                // self-description). Other peers have had that record for a while, so this peer has missed
-                // it.
+                // A transaction refers to a certificate that comes with its publisher's record. Other peers
+                // have had that record for a while, so this peer has missed it.
                 membership.exchange.request_records_unprompted(link, &membership.directory, links, ctx);
                 ctx.event(Event::Unresolved { from });
             }

@@ -1,5 +1,4 @@
-//! The state that the driver (the code that does the I/O) passes to `Peer::new`: mostly what it has read from
-//! the store.
+//! The state that the driver passes to `Peer::new`: mostly what it has read from the store.
 
 use core::net::SocketAddr;
 
@@ -18,7 +17,7 @@ pub struct Start {
     pub incarnation: u64,
     /// For the random generator: from entropy in the real peer, from the scenario in the simulator.
     pub seed: u64,
-    /// The records (signed self-descriptions) of other peers, kept from earlier runs and already verified.
+    /// The records of other peers, kept from earlier runs and already verified.
     pub known: KnownRecords,
     /// The last [`Output::SaveNeighbours`](crate::Output::SaveNeighbours) of an earlier run.
     pub neighbours: Vec<(PeerId, SocketAddr)>,
@@ -40,7 +39,7 @@ pub struct Start {
     pub bans: Vec<Ban>,
     /// The private registers in the store.
     pub registers: Vec<StoredRegister>,
-    /// The stored erasures, which are signed orders to delete bodies in private registers.
+    /// The stored erasures.
     pub erasures: StoredErasures,
     /// When [`Input::AcceptExpired`](crate::Input::AcceptExpired) last came. Transactions that expired before
     /// that time, under an earlier retention, are accepted again.

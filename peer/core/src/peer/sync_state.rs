@@ -1,10 +1,6 @@
 //! Computes the peer's [`SyncState`] from the subsystems that each know a part of it. The peer is synced if
 //! it has a link, its store takes transactions, it has caught up in every register that it shares with a
 //! linked peer, and no body is being fetched. Nothing here changes any state.
-//!
-//! A *link* is a connection to another peer, and a *body* is a transaction's payload. A *register* is a named
-//! set of transactions: a *private* one is shared only by its members, and every other one is *open*. A peer
-//! is *excluded* if the network has removed, revoked or banned it.
 
 use super::Peer;
 use crate::context::register_table::Register;
@@ -18,8 +14,8 @@ pub(super) fn read_sync_state(peer: &Peer) -> SyncState {
 fn find_phase(peer: &Peer) -> SyncPhase {
     let Peer { context: ctx, links, membership, dissemination, sync, .. } = peer;
     if links.linked() == 0 {
-        // Having no link is a fault only if the network has another peer that is not excluded. The roster (a
-        // list of the network's peers) decides that, or else the known and the configured peers do.
+        // Having no link is a fault only if the network has another peer that it has not removed, revoked or
+        // banned. The roster decides that, or else the known and the configured peers do.
         let expects_others = membership.connector.dial_scheduler.expects_others(&membership.directory, ctx);
         return if expects_others { SyncPhase::Behind(LagCause::Unlinked) } else { SyncPhase::Alone };
     }
@@ -52,9 +48,7 @@ pub(super) fn is_caught_up(peer: &Peer) -> bool {
 }
 
 /// Whether this peer lags in a private register, and is linked to a member from which it can catch up. That
-/// member must not have refused this one.
-///
-/// A register that this peer has left or suspended is *withdrawn*, and does not count.
+/// member must not have refused this one. A register that this peer has left or suspended does not count.
 fn is_catching_up(peer: &Peer, id: &RegisterId, register: &Register) -> bool {
     let mut sessions = register.members.iter().filter_map(|member| peer.links.active_link_to(member));
     register.is_member

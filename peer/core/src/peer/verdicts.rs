@@ -15,9 +15,7 @@ pub(super) fn deliver_verdict(local: &mut Peer, op: OpId, verdict: Verdict) {
     } else if registers.operations.contains(op) {
         registers.verified(op, verdict, links, ctx);
     } else if erasures.operations.contains(op) {
-        // An erasure is a signed order to delete bodies in a private register. The register is returned if
-        // this peer has no room to keep a valid erasure. The peer then stops serving the register, because it
-        // would hand out bodies that the other members have deleted.
+        // The register is returned if this peer has no room to keep a valid erasure of it.
         if let Some(register) = erasures.verified(op, verdict, ctx) {
             participation::suspend(local, register);
         }
@@ -34,7 +32,7 @@ pub(super) fn deliver_verdict(local: &mut Peer, op: OpId, verdict: Verdict) {
     }
 }
 
-/// Verifies all quarantined transactions again, which were set aside because their signer was not trusted.
+/// Verifies all quarantined transactions again.
 pub(super) fn recheck_after_trust_change(local: &mut Peer) {
     recheck_quarantine(local, |_| true, Refetch::Later);
 }

@@ -140,8 +140,7 @@ impl Views<'_> {
     /// without a link is not, because it may return in another site or zone.
     pub fn is_confined(&self, register: &str, domain: FailureDomain) -> bool {
         let Peer { context: ctx, links, membership, .. } = self.peer;
-        // A peer's site and zone come with its record (signed self-description). Without the record, `apart`
-        // says nothing.
+        // A peer's site and zone come with its record. Without the record, `apart` says nothing.
         let is_inside = |peer: &PeerId| {
             *peer == ctx.me
                 || links.active_link_to(peer).is_some_and(|session| !session.apart.contains(domain))
@@ -313,7 +312,7 @@ impl Views<'_> {
         sizes
     }
 
-    /// The number of effects (requests for I/O) that the driver has not answered yet.
+    /// The number of effects that the driver has not answered yet.
     pub fn effects_under_way(&self) -> usize {
         self.peer.membership.effects_under_way()
             + self.peer.registers.operations.len()

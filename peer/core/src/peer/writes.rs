@@ -1,11 +1,5 @@
 //! Handles transactions on their way into the store: accepts or refuses each submission, and routes the
 //! result of each write to the subsystem that requested it.
-//!
-//! An *own* transaction is one that was submitted at this peer. It stays in the *outbox* until a
-//! *destination*, a peer that is meant to keep it, is known to hold it.
-//!
-//! A *private register* is a named series of transactions that only its members get. A *purge* removes
-//! deleted bodies of such transactions from the disk.
 
 use super::{Peer, participation};
 use crate::context::Signal;
@@ -58,8 +52,8 @@ pub(super) fn write_completed(local: &mut Peer, op: OpId, result: Result<(), Sto
     } else if durability.retention.acceptances.contains(op) {
         // The administrator has asked this peer to accept expired transactions again.
         durability.retention.expired_accepted(op, result, ctx);
-        // A sweep (a comparison of the whole store with another peer) skips the ranges that an earlier sweep
-        // has settled. Those ranges may contain transactions that are acceptable now.
+        // A sweep skips the ranges that an earlier sweep has settled. Those ranges may contain transactions
+        // that are acceptable now.
         sync.sweeps.forget_all();
     } else if registers.operations.contains(op) {
         if let Some(id) = registers.saved(op, result, links, ctx) {
@@ -73,7 +67,7 @@ pub(super) fn write_completed(local: &mut Peer, op: OpId, result: Result<(), Sto
                 dissemination.seen.release(&id);
             }
         } else if let Some((envelope, submit)) = submissions.persisted(op, ctx) {
-            // Other peers learn of an own transaction only now that it is durable.
+            // Other peers learn of a transaction that was submitted here only now that it is durable.
             dissemination.own_persisted(&envelope, ctx);
             durability.accepted(&envelope, submit.holders_wanted, ctx);
             ctx.event(Event::Accepted { id: envelope.id(), body_bytes: envelope.header().body_bytes });
@@ -87,8 +81,7 @@ pub(super) fn write_completed(local: &mut Peer, op: OpId, result: Result<(), Sto
             );
         }
     } else if durability.operations.contains(op) {
-        // An outbox transaction was republished: signed again with a new date, because other peers would
-        // refuse its age or its certificate. `is_pushed` is false for a large batch, which reconciliation
+        // An outbox transaction was republished. `is_pushed` is false for a large batch, which reconciliation
         // delivers at the receivers' pace.
         let Some((envelope, body, is_pushed)) = durability.written_again(op) else { return };
         let SyncKey { published, id } = envelope.key();

@@ -1,12 +1,20 @@
-//! Synchronises the declarations of the private registers that two linked peers share. A *declaration* is the
-//! signed list of a private register's members and their roles. This file also tells a removed member that it
-//! was removed.
+//! Synchronises the declarations of the private registers that two linked peers share, and tells a removed
+//! member that it was removed.
 //!
-//! Peer A sends digests of its declarations. B lists its registers in the part of the id space where the
-//! digests differ. A then sends the declarations that B lacks, and requests those that it lacks itself.
+//! Peers A and B compare their declarations in three steps:
+//!
+//! 1. A sends a digest (`send_digest`). It splits the register ids into equal *parts* by their first byte,
+//!    and gives one *sum* for the declarations of the shared registers in each part.
+//! 2. B lists its registers in the parts whose sums differ, each with its own digest (`answer_digest`).
+//! 3. A sends the declarations that B lacks, and requests those that A lacks (`answer_list`). B answers that
+//!    request (`answer_requests`).
 //!
 //! The steps are stateless and limited in size. A peer that has accepted a new declaration sends a digest
 //! again, until both peers agree.
+//!
+//! A former member that has missed its removal still offers the register. It gets the declarations that
+//! removed it (`notify_if_removed`), or others if those may not convince it (`correct_membership`). If this
+//! peer has no declaration that it may send, it refuses the register (`refuse_without_notice`).
 
 use std::ops::RangeInclusive;
 
@@ -93,7 +101,7 @@ impl Outgoing {
             } else {
                 Message::RegisterDeclarations { declarations, wanted: Vec::new(), refused: Vec::new() }
             };
-            // In the queue of pushes, so that a declaration arrives before the transactions that need it.
+            // Use the queue of pushes, so that a declaration arrives before the transactions that need it.
             links.send(link, SendPriority::Push, message, ctx);
         }
     }
@@ -116,9 +124,11 @@ pub(crate) fn answer_requests(
     Outgoing::with_declarations_of(wanted.iter().copied(), session, ctx).send(link, links, ctx);
 }
 
-/// Tells the remote peer of a link about removals from these registers. If the remote peer was removed, it
-/// gets the declarations that removed it. If this peer was removed and the remote peer is still a member, it
-/// gets all declarations, because no other peer may know of that removal.
+/// Tells the remote peer of a link about removals from these registers. There are two cases:
+///
+/// - The remote peer was removed. It gets the declarations that removed it.
+/// - This peer was removed, and the remote peer is still a member. It gets all declarations, because this
+///   peer may be the only one that knows of the removal.
 pub(super) fn notify_if_removed(
     link: LinkId,
     ids: impl IntoIterator<Item = RegisterId>,
@@ -179,8 +189,10 @@ pub(crate) fn link_ready(link: LinkId, peer: &PeerId, links: &mut Links, ctx: &m
 }
 
 /// Requests the declarations of those registers in `ids` in which this peer lacks the declaration that
-/// appointed an owner. A new member refuses declarations that were signed before it was added, if they arrive
-/// first. The digests are equal afterwards, so a comparison would not bring those declarations again.
+/// appointed an owner.
+///
+/// That happens to a new member: it refuses older declarations if they arrive before the one that adds it.
+/// The digests are equal afterwards, so a comparison would not bring the older declarations again.
 pub(super) fn request_proofs(
     link: LinkId,
     ids: impl IntoIterator<Item = RegisterId>,
@@ -249,8 +261,9 @@ pub(crate) fn answer_list(
     notify_if_removed(link, other, links, ctx);
 }
 
-/// Tells the remote peer of a link that it is not a member. This covers the case in which the declaration
-/// that it has `sent` shows that it would not accept the usual notice of `notify_if_removed`.
+/// Tells the remote peer of a link that it is not a member, in the cases where the usual notice of
+/// `notify_if_removed` may not convince it. `sent` is the declaration by which that peer takes itself for a
+/// member. For example, that declaration may be void because its signer was removed as an owner.
 pub(super) fn correct_membership(link: LinkId, sent: &Declaration, links: &mut Links, ctx: &mut Context) {
     let id = sent.id();
     let (Some(session), Some(register)) = (links.get_mut(link), sendable(&id, ctx)) else { return };
@@ -263,8 +276,9 @@ pub(super) fn correct_membership(link: LinkId, sent: &Declaration, links: &mut L
     }
 }
 
-/// Refuses the register of a declaration that a former member has `sent`, if this peer keeps no declaration
-/// that may tell it of its removal. Without any answer, the former member would try to catch up for ever.
+/// Refuses a register to a former member that has `sent` a declaration of it, if this peer keeps no
+/// declaration that it may send as a notice of the removal. Without any answer, the former member would try
+/// to catch up for ever.
 pub(super) fn refuse_without_notice(link: LinkId, sent: &Declaration, links: &mut Links, ctx: &mut Context) {
     let id = sent.id();
     let (Some(session), Some(register)) = (links.get(link), sendable(&id, ctx)) else { return };

@@ -1,7 +1,5 @@
 //! Keeps the declarations of private registers: verifies, admits and saves them, and tells the other members.
-//! A private register is a named series of transactions that only its members get. A declaration is the
-//! signed history of its members, writers and owners; it comes from another peer, the local API or the
-//! operator.
+//! A declaration comes from another peer, the local API or the operator.
 //!
 //! The `RegisterTable` itself is in `Context`, because every subsystem asks it. `exchange` repairs what a
 //! member has missed, and `reports` tells the other members what this peer holds of a removed writer.
@@ -52,7 +50,6 @@ const DIGEST_DELAY_PER_REGISTER: Duration = Duration::from_micros(200);
 /// Delay before a failed write is retried. Guess.
 const SAVE_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Where a declaration came from.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum DeclarationSource {
     /// The local API or the operator, which waits for the reply with this token.
@@ -123,7 +120,6 @@ pub(crate) enum DeclarationOperation {
     ReadLastNumbers(RegisterId),
 }
 
-/// State of the registers subsystem.
 #[derive(Debug, Default)]
 pub(crate) struct Registers {
     /// Registers whose last change could not be written.

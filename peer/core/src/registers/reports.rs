@@ -5,8 +5,7 @@
 //! A peer sends all reports that it knows of a register, so they also pass between members that are never
 //! online together.
 //!
-//! A *declaration* is the signed history of a register's members and their roles. A removal stays *pending*
-//! until an owner fixes the writer's last valid transaction.
+//! A removal stays *pending* until an owner fixes the writer's last valid transaction.
 
 use bytes::Bytes;
 use rand::seq::SliceRandom;

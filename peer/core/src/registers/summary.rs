@@ -1,5 +1,4 @@
-//! Describes in words what a declaration (the signed history of a private register's members and roles) has
-//! changed. The text goes into `Event::RegisterChanged`.
+//! Describes in words what a declaration has changed. The text goes into `Event::RegisterChanged`.
 
 use std::time::Duration;
 

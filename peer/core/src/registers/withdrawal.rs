@@ -22,8 +22,7 @@ pub(crate) fn notify_members(id: RegisterId, links: &mut Links, ctx: &mut Contex
 }
 
 /// Refuses a register on one link. If this peer has left the register and its transaction bodies are gone
-/// from the disk, a member also gets a confirmation of that. Erasures (orders to delete bodies) then do not
-/// wait for this peer.
+/// from the disk, a member also gets a confirmation of that. Erasures then do not wait for this peer.
 pub(super) fn send_refusal(link: LinkId, id: RegisterId, links: &mut Links, ctx: &mut Context) {
     Outgoing { refused: vec![id], ..Outgoing::default() }.send(link, links, ctx);
     let confirmation = ctx.erasures.confirmation_of(&id, &ctx.me);

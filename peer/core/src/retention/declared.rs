@@ -1,5 +1,4 @@
-//! The retention of a *private register*, a named set of transactions that only its members get. The
-//! register's *declaration*, the signed member list, sets it.
+//! The retention of a private register, which the register's declaration sets.
 //!
 //! Suppose that an owner raises the age limit from 7 to 30 days on 20 March. The transactions from before 13
 //! March are deleted already, and must not come back from a member that was off. So the owner also signs 13

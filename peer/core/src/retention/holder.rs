@@ -1,8 +1,9 @@
 //! What this peer knows of another peer that may hold copies of its transactions, and how it ranks such
-//! *holders*.
+//! holders.
 //!
 //! This peer lets go of a transaction only after a holder of the best rank has confirmed it. Such a holder is
-//! a *destination*. Three things raise a holder's rank, the earlier of which weigh more:
+//! a *destination*, provided that it has durable storage and is not draining. Three things raise a holder's
+//! rank, the earlier of which weigh more:
 //!
 //! 1. The holder keeps the register for longer than this peer. A till with a retention of a week waits for
 //!    the office, which keeps everything.
@@ -31,7 +32,7 @@ pub enum Distance {
 pub struct KnownHolder {
     /// SPIFFE URI.
     pub uri: String,
-    /// What the peer has announced; `None` before version 0.4.0.
+    /// What the peer has announced about its retention. Older records lack this field.
     pub keeping: Option<Keeping>,
     /// The peer's store is lost with its machine. Unlike `keeping`, this is known of all linked peers.
     pub is_volatile: bool,

@@ -1,6 +1,4 @@
 //! What the core tells the store to delete of the open registers in one run of retention.
-//!
-//! The *outbox* lists the transactions submitted here that are not known to be delivered.
 
 use crate::types::WallTime;
 
@@ -13,8 +11,8 @@ pub struct RetentionLimits {
     pub bytes_max: u64,
     /// Transactions published at or after this are kept, regardless of the other limits.
     pub keep_from: WallTime,
-    /// Upper bound of the floor, the publication time before which nothing is accepted and only the outbox is
-    /// kept. A floor above this bound was set by a clock that was ahead, and is lowered to it.
+    /// Upper bound of the floor. A floor above this bound was set by a clock that was ahead, and is lowered
+    /// to it.
     pub floor_max: WallTime,
 }
 

@@ -1,6 +1,5 @@
-//! The core's copy of the *floor* that the store keeps for the open registers: the publication time before
-//! which the peer accepts nothing, and keeps only its own undelivered transactions. Each *run* of retention
-//! raises the floor above what it deletes.
+//! The core's copy of the floor that the store keeps for the open registers. Each run of retention raises the
+//! floor above what it deletes.
 //!
 //! If the floor lies in the future, either the clock was ahead or it is behind now. The peer then *suspends*
 //! the stored floor and works with a provisional one. It leaves the stored floor and the transactions of open

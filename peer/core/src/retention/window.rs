@@ -1,17 +1,13 @@
 //! The retention window of a register: which publication times this peer accepts, which it may delete, and
 //! when another peer's copy of a transaction counts.
 //!
-//! The *cutoff* is where the window begins at a given time. The *floor* is the publication time before which
-//! the peer accepts nothing. In a private register the two are equal. The floor of the open registers is
-//! stored, and follows the cutoff only as fast as retention deletes.
+//! The *cutoff* is where the window begins at a given time. In a private register, the cutoff equals the
+//! floor. The floor of the open registers is stored, and follows the cutoff only as fast as retention
+//! deletes.
 //!
 //! The local clock (`wall`) may be wrong, so `TimeBounds` also has the `earliest` and the `latest` time that
 //! may be true. Each decision takes the cautious one. Deleting cannot be undone, so it needs a `TrustedTime`,
 //! which only a steady clock gives.
-//!
-//! The *outbox* lists this peer's transactions until a copy at another peer counts. One that grows too old
-//! there is published again with a new date. In a *drain*, a peer hands over its transactions before it
-//! leaves.
 
 use std::time::Duration;
 
@@ -86,8 +82,7 @@ impl RetentionWindow {
 
     /// Decides whether another peer's copy counts. The outbox (and thereby retention), the holders that a
     /// submitter waits for, a drain, and leaving a register all rely on this answer. A copy counts only at a
-    /// *destination*: a holder that is not draining, and that no other known holder *outranks* by keeping
-    /// transactions for longer or in a safer place.
+    /// destination (see `holder.rs`).
     ///
     /// `published` is known for a transaction that waits in the outbox. With `None`, the answer is about the
     /// holder alone.

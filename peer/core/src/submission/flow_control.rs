@@ -1,9 +1,9 @@
 //! Applies backpressure to submissions when most linked peers cannot keep up with the transactions that this
 //! peer sends. Otherwise the send queues would overflow, and the links would be closed under peak load.
 //!
-//! The *backlog* is the number of sent transactions (pushes) that most peers have not acknowledged yet.
-//! Submissions always proceed at a minimum rate, so a slow network cannot block an application that only
-//! waits for its own peer's disk.
+//! The *backlog* is the number of pushes that most peers have not acknowledged yet. Submissions always
+//! proceed at a minimum rate, so a slow network cannot block an application that only waits for its own
+//! peer's disk.
 //!
 //! After a jump of the clock, submissions also wait here until their date is known.
 
@@ -28,7 +28,6 @@ const RELEASED_MIN: usize = 5;
 pub(super) struct FlowControl(VecDeque<(OpId, Time)>);
 
 impl FlowControl {
-    /// The number of delayed submissions.
     pub(super) fn len(&self) -> usize {
         self.0.len()
     }

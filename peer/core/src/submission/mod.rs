@@ -49,7 +49,6 @@ pub(crate) struct Submission {
     followers: Vec<u64>,
 }
 
-/// State of the submission subsystem.
 #[derive(Debug, Default)]
 pub(crate) struct Submissions {
     /// All submissions under way. Each is stored under the id of the effect that it waits for, or the id with

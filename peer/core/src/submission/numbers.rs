@@ -1,7 +1,6 @@
 //! Gives submitted transactions their sequence numbers, which restart at 1 with each start of the peer. A
-//! transaction of an open register (a named series that any peer may hold) gets two: one among all open
-//! registers, and one within its register. A transaction of a private register is numbered only within its
-//! register.
+//! transaction of an open register gets two: one among all open registers, and one within its register. A
+//! transaction of a private register is numbered only within its register.
 //!
 //! Other peers take a gap in the numbers for a missing transaction, so the numbers of a failed submission are
 //! used again. The number within an open register serves the peers that hold only some of the open registers.

@@ -1,9 +1,9 @@
-//! Decides whether a submitted transaction goes to an open register (any peer may hold it) or a private one
-//! (members only), and whether this peer may publish there.
+//! Decides whether a submitted transaction goes to an open or a private register, and whether this peer may
+//! publish there.
 //!
-//! The name of a private register begins with a *trust domain*, as in `partner.example/orders`. The trust
+//! The name of a private register begins with a trust domain, as in `partner.example/orders`. The trust
 //! domains of the network are reserved for such names, because a transaction cannot be recalled once it has
-//! gone to all peers. The name of an open register is called a *label*.
+//! gone to all peers.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,11 +19,10 @@ use crate::event::{Privacy, Submit, SubmitRefused};
 /// trust.
 const DOMAINS_MAX: usize = 1024;
 
-/// Checks whether submissions may be published in their registers.
 #[derive(Debug, Default)]
 pub(crate) struct Permissions {
-    /// The trust domains of the declarations (signed member lists) that other peers have offered since the
-    /// start, also of those that were refused.
+    /// The trust domains of the declarations that other peers have offered since the start, also of those
+    /// that were refused.
     offered_domains: BTreeSet<String>,
     /// The labels of [`ProtocolConfig::kept_labels`](crate::ProtocolConfig::kept_labels) for which a
     /// declaration was offered.
@@ -86,8 +85,8 @@ impl Permissions {
         if config.registers.only_listed {
             return Err(SubmitRefused::NotListed { register: register() });
         }
-        // A label that an earlier version of this peer has used stays open until a private register of that
-        // name is declared.
+        // A label under which this peer published before it saved a list of its labels stays open, until a
+        // private register of that name is declared.
         if config.kept_labels.contains(label) && !self.offered_labels.contains(label) {
             return Ok(());
         }

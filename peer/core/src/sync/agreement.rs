@@ -1,9 +1,7 @@
-//! Decides whether a periodic reconciliation round (a comparison of stored transactions with another peer)
-//! can be skipped.
+//! Decides whether a periodic round can be skipped.
 //!
-//! A pong (the answer to a ping) may carry a digest of the sender's transactions in open registers. If all
-//! pongs since the last periodic round had this peer's own digest, the linked peers hold the same and a round
-//! would find nothing.
+//! A pong may carry a digest of the sender's transactions in open registers. If all pongs since the last
+//! periodic round had this peer's own digest, the linked peers hold the same and a round would find nothing.
 //!
 //! The caller runs the round anyway while this peer is catching up, has undelivered transactions to confirm,
 //! or expects a backlog from its own site.
@@ -34,7 +32,6 @@ pub(crate) struct Agreement {
     /// invalidate it, because a round would not bring those transactions back.
     digest: Option<(u64, u64)>,
     pongs: Pongs,
-    /// How many periodic rounds in a row were skipped.
     skipped: u32,
 }
 

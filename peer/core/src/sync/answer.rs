@@ -1,5 +1,4 @@
-//! Turns the store's summaries of ranges (*views*) into the next message of a *round*, one comparison of
-//! stored transactions with a linked peer.
+//! Turns the store's summaries of ranges (`RangeView`) into the next message of a round.
 //!
 //! `sync/mod.rs` receives the remote peer's ranges and queries the store. `ranges.rs` computes the
 //! differences. This file decides which of the missing transactions to request, updates the round, and sends
@@ -21,7 +20,6 @@ use crate::types::bounds::IDS_PER_FRAME_MAX;
 use crate::types::{LinkId, OpId};
 
 impl Reconciliation {
-    /// Handles the store's summaries of ranges.
     pub(crate) fn inspected(
         &mut self,
         op: OpId,

@@ -1,16 +1,14 @@
 //! Decides whether this peer has caught up with the network, separately for the open registers and for each
 //! private register.
 //!
-//! A *round* is one comparison of stored transactions with a linked peer. One round that finds nothing
-//! missing is not enough, because the remote peer may be new too. So this peer waits for such a round with
-//! each of the first peers that it linked to, and with every peer that has listed transactions that are
-//! missing here.
+//! One round that finds nothing missing is not enough, because the remote peer may be new too. So this peer
+//! waits for such a round with each of the first peers that it linked to, and with every peer that has listed
+//! transactions that are missing here.
 //!
 //! Each wait has a timeout, because a remote peer may hang, or list transactions that it never sends. If a
 //! later round finds a backlog, this peer no longer counts as caught up.
 //!
-//! A *backlog* is a large number of missing transactions. A peer is *ahead* if it has listed transactions
-//! that are missing here. A *sweep* is a series of rounds that compares the whole store range by range.
+//! A peer is *ahead* if it has listed transactions that are missing here.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -76,7 +74,6 @@ impl AwaitedPeer {
     }
 }
 
-/// Tracks whether this peer has caught up, and which peers it waits for.
 #[derive(Debug, Default)]
 pub(crate) struct CatchUp {
     /// Applies to the open registers. Each private register has its own flag in the register table.

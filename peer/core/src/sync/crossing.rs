@@ -1,5 +1,4 @@
 //! Avoids downloading the same backlog of transactions into a site more than once (docs/internals/sites.md).
-//! A *site* is a group of peers that are close to each other, such as one cluster.
 //!
 //! The longest-running peer of the site fetches the backlog from another site immediately. The other peers
 //! take only a few transactions from other sites, and get the rest within their own site.
@@ -8,8 +7,7 @@
 //! block it. That timeout grows with the number of peers in the site that have run longer. For a private
 //! register, a peer first asks a member in its own site.
 //!
-//! A *round* is one comparison of stored transactions with a linked peer. A peer's *rank* is the number of
-//! peers in its site that have run longer, and the *senior* peer has rank 0.
+//! A peer's *rank* is the number of peers in its site that have run longer, and the *senior* peer has rank 0.
 
 use std::time::Duration;
 
@@ -49,7 +47,7 @@ struct DeferredFetch {
     /// The peer of the other site that has the backlog.
     from: PeerId,
     since: Time,
-    /// When the own site last brought transactions.
+    /// When this peer's site last delivered transactions.
     progress: Time,
 }
 

@@ -1,9 +1,9 @@
 //! Keeps missed transactions off thin lines (docs/internals/dissemination.md#thin-lines). A peer that only
-//! dials out, such as a till, is assumed to have a thin line. If a *round* (one comparison of stored
-//! transactions) finds that the peer lacks some, it first asks a cheaper *source*:
+//! dials out, such as a till, is assumed to have a thin line. If a round finds that the peer lacks some, it
+//! first asks a cheaper *source*:
 //!
 //! - A new till asks the till on its LAN before it downloads the history from the office.
-//! - A till asks the office, its *hub*, before it downloads another shop's backlog from that shop. The other
+//! - A till asks the office, its hub, before it downloads another shop's backlog from that shop. The other
 //!   shop then uploads its backlog only once.
 //!
 //! Rounds on the expensive link pause during such a *detour*. It ends when transactions stop arriving, and
@@ -75,13 +75,11 @@ pub(super) struct Detours {
 }
 
 impl Detours {
-    /// The detours of a peer that has just started.
     pub(super) fn new(is_store_empty: bool, now: Time) -> Self {
         let search = if is_store_empty { FIRST_NEIGHBOUR_SEARCH } else { NEIGHBOUR_SEARCH };
         Self { search_until: now + search, ..Self::default() }
     }
 
-    /// Whether rounds on this link are paused.
     pub(super) fn pauses(&self, link: LinkId, kind: RegisterKind) -> bool {
         self.running.contains_key(&(link, kind))
     }

@@ -1,8 +1,7 @@
-//! Downloads a *backlog*: a large number of transactions that this peer has missed, for example while it was
-//! offline (docs/internals/reconciliation.md). `pages.rs` is the side that serves the download.
+//! Downloads a backlog (docs/internals/reconciliation.md). `pages.rs` is the side that serves the download.
 //!
-//! A *round*, one comparison of stored transactions with a linked peer, finds where the backlog begins and
-//! requests its first transactions by id. Once those arrive, the round continues as a *download*.
+//! A round finds where the backlog begins and requests its first transactions by id. Once those arrive, the
+//! round continues as a download.
 //!
 //! A download requests the rest in *pages*: "everything from here on, except these ids". It requests the next
 //! page when the previous one begins to arrive, so the connection is never idle. A download has no time limit
@@ -46,9 +45,8 @@ pub(crate) struct Downloads {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct InterruptedBacklog {
-    /// The peer that has published the transactions.
     origin: PeerId,
-    /// The peer that was sending them.
+    /// The peer that was sending the origin's transactions.
     sender: PeerId,
     kind: RegisterKind,
 }
@@ -83,7 +81,7 @@ impl Downloads {
             }
         }
         for download in schedule.downloads_mut() {
-            // More than a quarter as many were wasted as stored, plus an allowance for a short download.
+            // The limit is a quarter of the stored transactions, plus an allowance for a short download.
             let is_wasteful =
                 download.transfer.wasted > download.transfer.received / 4 + 2 * STRAGGLERS_MAX as u64;
             if is_wasteful || ctx.store.fault.is_some() {

@@ -1,5 +1,4 @@
-//! Limits the ranges that reconciliation compares to this peer's floor: the earliest publication time that
-//! the peer keeps.
+//! Limits the ranges that reconciliation compares to this peer's floor.
 //!
 //! A peer neither stores nor accepts transactions below its floor, so the floor acts as a tombstone for
 //! everything published before it: what retention has removed cannot come back from another peer. Two peers

@@ -2,19 +2,15 @@
 //! (docs/internals/reconciliation.md). This is not the fast path. It guarantees that a transaction arrives
 //! even if pushes and announcements fail. `peer.rs` passes in the `Sync` messages, timers and store results.
 //!
-//! One comparison is a *round*. A peer opens rounds on new links and periodically. For each message of a
-//! round, `receive` takes the remote peer's ranges, `compare` asks the store about them, and `inspected`
-//! sends the answer.
+//! A peer opens a *round* (see `Round`) on new links and periodically. For each message of a round, `receive`
+//! takes the remote peer's ranges, `compare` asks the store about them, and `inspected` sends the answer.
 //!
-//! A round compares either open or private registers (its *scope*). It covers only transactions published
-//! since the *floor*, the time before which retention keeps nothing.
+//! A round compares either open or private registers (`scope.rs`). It covers only transactions published
+//! since the floor.
 //!
 //! Two cases need more than a round. A long run of missing transactions (a *backlog*), as after time offline,
 //! is fetched by a *download* (`downloads.rs`). If refused transactions keep rounds from getting further, a
 //! *sweep* compares the whole store in steps (`sweeps.rs`).
-//!
-//! The `Side` of a round says whether this peer has opened it (`Own`), answers it (`Answer`), or continues it
-//! as a download. A round is *partial* if one of the peers has left something out.
 
 mod agreement;
 mod answer;
@@ -79,7 +75,6 @@ pub(crate) enum SyncOperation {
 pub(crate) struct Comparison {
     link: LinkId,
     side: Side,
-    /// The number of the round.
     round: u64,
     ranges: Vec<SyncRange>,
     /// The ranges whose ids this peer listed in its previous message.
@@ -88,7 +83,6 @@ pub(crate) struct Comparison {
     list_ids: usize,
 }
 
-/// State of the reconciliation subsystem.
 #[derive(Debug, Default)]
 pub(crate) struct Reconciliation {
     pub(crate) schedule: Schedule,
@@ -104,12 +98,10 @@ pub(crate) struct Reconciliation {
 }
 
 impl Reconciliation {
-    /// The state of a peer that has just started.
     pub(crate) fn new(is_store_empty: bool, now: Time) -> Self {
         Self { detours: Detours::new(is_store_empty, now), ..Self::default() }
     }
 
-    /// Handles a newly established link to `peer`.
     pub(crate) fn link_ready(&mut self, peer: PeerId, links: &Links, ctx: &mut Context) {
         if let Some(session) = links.active_link_to(&peer) {
             self.catch_up.link_ready(session, ctx);
@@ -253,8 +245,7 @@ impl Reconciliation {
         }
     }
 
-    /// The origins (publishing peers) whose older transactions reconciliation is fetching, or may be about to
-    /// fetch.
+    /// The origins whose older transactions reconciliation is fetching, or may be about to fetch.
     pub(crate) fn awaited_origins(&self, now: Time) -> impl Iterator<Item = PeerId> {
         let rounds = self.schedule.rounds().map(|(.., round)| round);
         let arriving = rounds.flat_map(|round| {

@@ -1,6 +1,5 @@
-//! Serves a remote peer that downloads a *backlog*, a large number of transactions that it has missed
-//! (`downloads.rs` is the other side). Each request is answered by a *page*: the next transactions in the
-//! store, except those that the remote peer has.
+//! Serves a remote peer that downloads a backlog. Each request is answered by a page: the next transactions
+//! in the store, except those that the remote peer has. `downloads.rs` is the other side.
 //!
 //! `receive_request` asks the store for the ids, and `queue_page` puts them into the link's send queue.
 
@@ -33,7 +32,6 @@ pub(crate) struct PendingPage {
     held: BTreeSet<u64>,
 }
 
-/// Lists the pages that remote peers request.
 #[derive(Debug, Default)]
 pub(crate) struct PageServer {
     pub(crate) operations: Operations<PendingPage>,

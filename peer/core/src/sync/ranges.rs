@@ -1,9 +1,9 @@
 //! Computes one step of range-based set reconciliation (Meyer, "Range-Based Set Reconciliation", SRDS 2023).
-//! It is called for each message of a *round*, in which two peers compare the transactions that they store.
+//! It is called for each message of a round.
 //!
-//! The step is a pure function from the remote peer's ranges, and the store's *views* (summaries) of them, to
-//! the next message. A *fingerprint* is the count and the sum of the ids in a range. If both peers have the
-//! same fingerprint, the range is done. Otherwise, the ids of a small range are listed, and a large range is
+//! The step is a pure function from the remote peer's ranges, and the store's summaries of them, to the next
+//! message. A *fingerprint* is the count and the sum of the ids in a range. If both peers have the same
+//! fingerprint, the range is done. Otherwise, the ids of a small range are listed, and a large range is
 //! split.
 //!
 //! A list is answered with the ids that the receiver wants and the ids that the sender lacks. Each side thus
@@ -89,7 +89,6 @@ pub(crate) struct Step {
     pub(crate) ranges: Vec<SyncRange>,
     /// Ids to request from the remote peer.
     pub(crate) want: Vec<TxId>,
-    /// Ranges listed by this step.
     pub(crate) listed: Vec<ListedRange>,
     /// A range that differs did not fit into this message.
     pub(crate) partial: bool,

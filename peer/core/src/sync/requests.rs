@@ -1,5 +1,5 @@
-//! Helpers for reconciliation, in which two peers compare their stores. They choose which of the transactions
-//! listed by the remote peer to request, and send the messages. Both `sync/mod.rs` and `sweeps.rs` use them.
+//! Chooses which of the transactions listed by the remote peer to request, and sends `Sync` messages. Both
+//! ordinary rounds and sweeps use these helpers.
 
 use super::ranges::Step;
 use super::scope;
@@ -43,7 +43,6 @@ pub(super) fn request(link: LinkId, scope: Scope, want: Vec<TxId>, links: &mut L
     );
 }
 
-/// Sends a step as a `Sync` message.
 pub(super) fn send_step(
     link: LinkId,
     (round, scope): (u64, Scope),

@@ -36,7 +36,6 @@ pub(super) const STRAGGLERS_MAX: usize = 32;
 /// Most entries in `Transfer::counters`. Further counters are ignored when two peers' backlogs are compared.
 const COUNTERS_MAX: usize = 256;
 
-/// What a round is for.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) enum Purpose {
     #[default]
@@ -50,7 +49,6 @@ pub(super) enum Purpose {
     Download(Download),
 }
 
-/// What only a download has.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Download {
     /// When the latest transaction arrived. `ROUND_MAX` counts from then.
@@ -86,7 +84,6 @@ impl Turn {
 pub(crate) struct Transfer {
     /// The transactions that the round still waits for.
     pub(super) waiting: BTreeSet<TxId>,
-    /// How many transactions the round has requested.
     pub(super) asked: usize,
     /// How many of the awaited transactions were stored.
     pub(super) received: u64,
@@ -132,7 +129,7 @@ pub(crate) struct Findings {
     pub(crate) missing_remotely: Vec<TxId>,
 }
 
-/// One comparison of stored transactions with a linked peer.
+/// One comparison of stored transactions with a linked peer. A download is also kept as a `Round`.
 #[derive(Debug, Default)]
 pub(crate) struct Round {
     pub(crate) peer: PeerId,
@@ -149,7 +146,6 @@ pub(crate) struct Round {
     /// keep them.
     pub(crate) age_max: Option<Duration>,
     pub(super) turn: Turn,
-    /// How many messages the remote peer has sent in this round.
     pub(super) messages: u32,
     /// The ranges whose ids this peer listed in its last message.
     pub(crate) listed: Vec<ListedRange>,
@@ -157,8 +153,8 @@ pub(crate) struct Round {
     pub(super) transfer: Transfer,
     /// How many transactions the remote peer has requested.
     pub(crate) sent: u64,
-    /// This peer did not request the missing transactions, and expects them from peers of its own site
-    /// (`crossing.rs`).
+    /// This peer did not request the missing transactions, and expects them from a nearer peer
+    /// (`crossing.rs`, `detours.rs`).
     pub(super) is_deferred: bool,
     /// When the round began. It covers what was stored at that time.
     pub(crate) began: Time,
@@ -173,7 +169,6 @@ impl Round {
         Self { peer, number, began: now, progress: now, timeout: ANSWER_TIMEOUT_MAX, ..Self::default() }
     }
 
-    /// Whether the round compares private registers.
     pub(crate) fn is_private(&self) -> bool {
         self.scope == Scope::Private
     }
@@ -199,7 +194,6 @@ impl Round {
         if let Purpose::Download(download) = &mut self.purpose { Some(download) } else { None }
     }
 
-    /// Ends a download without waiting for its outstanding transactions.
     pub(super) fn abandon(&mut self) {
         if let Some(download) = self.download_mut() {
             download.is_abandoned = true;
@@ -214,7 +208,6 @@ impl Round {
         self.turn != Turn::Ended
     }
 
-    /// Whether it is the remote peer's turn in the exchange.
     pub(super) fn expects_message(&self) -> bool {
         self.turn == Turn::RemotePeer
     }

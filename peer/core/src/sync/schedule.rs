@@ -1,8 +1,16 @@
 //! Decides with which peer to reconcile next, and tracks the [`Round`]s in progress and the transactions that
 //! they wait for. `sync/mod.rs` exchanges their messages.
 //!
-//! This peer opens one round at a time, its own round, so that after time offline it catches up from one peer
-//! and not from all at once. Beside that, it answers a few rounds of other peers, and runs its downloads.
+//! Each link has at most one round for each `Side`:
+//!
+//! - An *own round* is one that this peer has opened. Only one runs at a time, so that after time offline
+//!   this peer catches up from one peer and not from all at once. The peers for further own rounds wait in
+//!   two queues, one for open and one for private registers.
+//! - This peer *answers* the rounds that remote peers open, a few at a time.
+//! - A download takes over from a round that has found a backlog or is slow. Many downloads can run at once.
+//!
+//! A transaction is *wanted* while a round waits for it. No other round requests a wanted transaction, so it
+//! is not fetched from two peers.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -16,32 +24,34 @@ use crate::types::bounds::{IDS_PER_FRAME_MAX, SYNC_IDS_MAX};
 use crate::types::{LinkId, PeerId, Time, TxId};
 use crate::view::Size;
 
-/// Most ids that may be requested and still outstanding, in all rounds together.
+/// Most wanted transactions, in all rounds together.
 const WANTED_MAX: usize = 8192;
 /// Most rounds of other peers that are answered at once. A further one gets an empty, partial answer.
 const ANSWERING_MAX: usize = 4;
 /// Most downloads at a time. Further backlogs are fetched by ordinary rounds. Guess: the number of shops that
 /// reconnect together after an outage of their office.
 const DOWNLOADS_MAX: usize = 256;
-/// Peers queued for an own round; further ones are left to the periodic round. Guess: a few peers reveal
-/// nearly all that this peer lacks, so a peer with hundreds of links gains nothing from asking each.
+/// Most peers queued for a round about open registers. Further peers are left to the periodic round. Guess: a
+/// few peers reveal nearly all that this peer lacks, so a peer with hundreds of links gains nothing from
+/// asking each.
 const QUEUE_MAX: usize = 8;
 /// Most peers queued for a round about private registers. It is higher than `QUEUE_MAX` because each peer may
 /// share different registers with this one.
 const PRIVATE_QUEUE_MAX: usize = 256;
 /// Shortest timeout for the remote peer's next message. Guess: a read of a busy store.
 const ANSWER_TIMEOUT_MIN: Duration = Duration::from_millis(300);
-/// Consecutive timed-out rounds that are attributed to lost frames. Each further one doubles the timeout, as
-/// the cause may be load. If a fifth of all frames is lost, four in a row happen one time in sixty.
+/// This many own rounds may time out in a row before the timeout grows, because lost frames explain them.
+/// Each further one doubles the timeout, as the cause may be load. If a fifth of all frames is lost, four
+/// rounds in a row time out one time in sixty.
 const TIMEOUTS_WITHOUT_BACKOFF: u32 = 3;
-/// Cap on the count of timed-out rounds: beyond it `ANSWER_TIMEOUT_MAX` applies anyway.
+/// Cap on `Schedule::timeouts_in_a_row`. At this count, the timeout has already reached `ANSWER_TIMEOUT_MAX`.
 const TIMEOUTS_MAX: u32 = TIMEOUTS_WITHOUT_BACKOFF + 3;
-/// While catching up, the next round opens when this many transactions of the last one are outstanding. That
-/// is most of one request, because a round takes about as long as those transactions take to arrive. The next
-/// id list (`SYNC_IDS_MAX`) begins with them and still has as many new ids.
+/// While this peer catches up, it opens the next round once only this many transactions of the current round
+/// are outstanding. That is most of one request, because the next round's comparison takes about as long as
+/// those transactions take to arrive. The next round's list of ids (`SYNC_IDS_MAX`) begins with the
+/// outstanding transactions, and still has room for as many new ids.
 const NEXT_ROUND_AT: usize = IDS_PER_FRAME_MAX / 8 * 7;
 
-/// The queue of peers, the rounds in progress, and the transactions that they wait for.
 #[derive(Debug, Default)]
 pub(crate) struct Schedule {
     queue: VecDeque<PeerId>,
@@ -49,18 +59,18 @@ pub(crate) struct Schedule {
     /// What the last own round was about. The two queues take turns.
     last_kind: RegisterKind,
     rounds: BTreeMap<(LinkId, Side), Round>,
-    /// Each awaited transaction, with the key of the round that waits for it.
+    /// Each wanted transaction, with the key of the round that waits for it.
     wanted: BTreeMap<TxId, (LinkId, Side)>,
-    /// Transactions that the last timed-out round found, and that were then fetched by id.
+    /// The transactions that the last timed-out round did not receive, and that were then requested with a
+    /// `Fetch` message.
     pub(super) fetched_by_id: BTreeSet<TxId>,
-    /// Consecutive own rounds that timed out.
+    /// Counts own rounds only.
     timeouts_in_a_row: u32,
-    /// When to check the rounds next, as far as `finished` has found.
+    /// The earliest time at which the last call of `finished` wanted to check a round again.
     check_at: Option<Time>,
 }
 
 impl Schedule {
-    /// Current sizes and limits.
     pub(crate) fn sizes(&self) -> [Size; 5] {
         [
             Size {
@@ -82,7 +92,7 @@ impl Schedule {
         }
     }
 
-    /// Queues an own round with this peer, about private or about open registers.
+    /// Queues an own round with `peer`, unless the queue is full or already has that peer.
     pub(crate) fn enqueue(&mut self, peer: PeerId, kind: RegisterKind) {
         let (queue, max) = self.queue(kind);
         if queue.len() < max && !queue.contains(&peer) {
@@ -90,7 +100,8 @@ impl Schedule {
         }
     }
 
-    /// As [`Schedule::enqueue`], but at the front of the queue: a caller waits for this round.
+    /// As [`Schedule::enqueue`], but at the front of the queue, for a round that the caller waits for. A full
+    /// queue drops its last peer.
     pub(crate) fn enqueue_first(&mut self, peer: PeerId, kind: RegisterKind) {
         let (queue, max) = self.queue(kind);
         queue.retain(|waiting| *waiting != peer);
@@ -98,17 +109,14 @@ impl Schedule {
         queue.push_front(peer);
     }
 
-    /// Whether a round that this peer has opened is under way.
     pub(super) fn has_own_round(&self) -> bool {
         self.rounds.keys().any(|(_, side)| *side == Side::Own)
     }
 
-    /// The rounds under way.
     pub(super) fn rounds_mut(&mut self) -> impl Iterator<Item = &mut Round> {
         self.rounds.values_mut()
     }
 
-    /// The rounds and downloads under way.
     pub(super) fn rounds(&self) -> impl Iterator<Item = (LinkId, Side, &Round)> {
         self.rounds.iter().map(|((link, side), round)| (*link, *side, round))
     }
@@ -121,13 +129,13 @@ impl Schedule {
         self.rounds.iter_mut().filter(|((_, side), _)| side.is_download()).map(|(_, download)| download)
     }
 
-    /// The peers that wait for an own round.
     pub(super) fn queued_peers(&self) -> impl Iterator<Item = PeerId> {
         self.queue.iter().chain(&self.private_queue).copied()
     }
 
-    /// Starts a download, which takes over the outstanding transactions of a round. That round is then
-    /// finished. Returns `None` if the link already has such a download, or at `DOWNLOADS_MAX`.
+    /// Starts a download, which takes over the outstanding transactions of the round at `link` and `side`.
+    /// That round then has nothing left to wait for. Returns `None` if the link already has a download for
+    /// this kind of registers, or at `DOWNLOADS_MAX`.
     pub(super) fn begin_download(&mut self, link: LinkId, side: Side, now: Time) -> Option<&mut Round> {
         let kind = self.get(link, side)?.kind();
         let key = (link, Side::Download(kind));
@@ -135,8 +143,10 @@ impl Schedule {
             return None;
         }
         let registers = self.get(link, side)?.registers.clone();
-        // Another peer may have listed ids of a private register that is not known here yet. The remote peer
-        // of this link need not be a member of it, and so must not see them.
+        // The download's page requests list the transactions that rounds already wait for, so that the pages
+        // exclude them. For private registers, only the rounds on this link count. Another peer may have
+        // listed ids of a private register that is not known here yet. The remote peer of this link need not
+        // be a member of that register, and so must not see those ids.
         let on_links =
             self.rounds.iter().filter(|((other, _), _)| kind == RegisterKind::Open || *other == link);
         let alike = on_links
@@ -172,7 +182,6 @@ impl Schedule {
         Some(self.rounds.entry(key).or_insert(download))
     }
 
-    /// The download on this link with this number.
     pub(super) fn find_download(&mut self, link: LinkId, number: u64) -> Option<&mut Round> {
         let keys = (link, Side::Download(RegisterKind::Open))..=(link, Side::Download(RegisterKind::Private));
         self.rounds.range_mut(keys).map(|(_, download)| download).find(|download| download.number == number)
@@ -182,13 +191,12 @@ impl Schedule {
         self.rounds.get(&(link, side))
     }
 
-    /// The round that waits for this transaction.
     pub(super) fn waiting_for(&mut self, id: &TxId) -> Option<&mut Round> {
         self.rounds.get_mut(self.wanted.get(id)?)
     }
 
-    /// The next peer in a queue and what its round is about, unless an own round is
-    /// under way.
+    /// Takes the peer for the next own round from a queue, and returns it with the kind of registers to
+    /// compare. Returns `None` while an own round is under way.
     pub(crate) fn next(&mut self) -> Option<(PeerId, RegisterKind)> {
         if self.has_own_round() {
             return None;
@@ -236,8 +244,9 @@ impl Schedule {
         is_started
     }
 
-    /// The link of an own round whose exchange has ended, that requested at least a full message of
-    /// transactions, and that has at most `NEXT_ROUND_AT` outstanding. The next round may then open.
+    /// Returns the link of the own round if the next round may already open (see `follow`). That is the case
+    /// if the round has ended its exchange, has requested at least a full message of transactions, and still
+    /// waits for at most `NEXT_ROUND_AT` of them.
     pub(crate) fn nearly_over(&self) -> Option<LinkId> {
         let is_nearly_over = |round: &Round| {
             !round.is_exchanging()
@@ -250,8 +259,8 @@ impl Schedule {
         found.map(|((link, _), _)| *link)
     }
 
-    /// Opens the next own round on this link, which takes over the outstanding transactions of the last one.
-    /// Returns the last round, which does not count as caught up.
+    /// Replaces the own round on this link with a new round, which takes over the outstanding transactions.
+    /// Returns the replaced round, marked so that it does not count as caught up.
     pub(crate) fn follow(&mut self, link: LinkId, number: u64, now: Time) -> Option<Round> {
         let round = self.rounds.get_mut(&(link, Side::Own))?;
         let scope = round.scope;
@@ -269,7 +278,7 @@ impl Schedule {
         Some(last)
     }
 
-    /// The round on this link with this number.
+    /// The own or answered round on this link with this number. For downloads, use `find_download`.
     pub(crate) fn find(&mut self, link: LinkId, number: u64) -> Option<(Side, &mut Round)> {
         let matches =
             |side| self.rounds.get(&(link, side)).is_some_and(|round: &Round| round.number == number);
@@ -277,7 +286,6 @@ impl Schedule {
         self.rounds.get_mut(&(link, side)).map(|round| (side, round))
     }
 
-    /// The round of one side on this link.
     pub(crate) fn get_mut(&mut self, link: LinkId, side: Side) -> Option<&mut Round> {
         self.rounds.get_mut(&(link, side))
     }
@@ -304,7 +312,7 @@ impl Schedule {
         self.is_wanted(id) || self.fetched_by_id.contains(id)
     }
 
-    /// Records that these ids were requested.
+    /// Records that a round has requested these transactions, which makes them wanted.
     pub(crate) fn want(&mut self, link: LinkId, side: Side, ids: &[TxId]) {
         if let Some(round) = self.rounds.get_mut(&(link, side)) {
             round.transfer.asked += ids.len();
@@ -315,8 +323,9 @@ impl Schedule {
         }
     }
 
-    /// Records ids that the remote peer holds and that were not requested. The round waits for those that are
-    /// already arriving.
+    /// Records transactions that the remote peer holds, and that this peer lacks but has not requested. If
+    /// such a transaction is already arriving and no other round waits for it, this round waits for it.
+    /// Otherwise, the round cannot count as caught up.
     pub(crate) fn note_missing(
         &mut self,
         link: LinkId,
@@ -346,8 +355,8 @@ impl Schedule {
         }
     }
 
-    /// Records that a transaction arrived, by any path; `kept` says whether it is durable. Returns whether it
-    /// was wanted.
+    /// Records that a transaction has arrived, by any path. `kept`: the transaction is durable. Returns
+    /// whether it was wanted or in `fetched_by_id`.
     pub(crate) fn arrived(&mut self, id: &TxId, kept: bool, now: Time) -> bool {
         let was_asked_for = self.fetched_by_id.remove(id);
         let Some((link, side)) = self.wanted.remove(id) else { return was_asked_for };
@@ -421,7 +430,7 @@ impl Schedule {
         Some(round)
     }
 
-    /// When to check the rounds next.
+    /// When to call `finished` next.
     pub(crate) fn next_timeout(&self, now: Time) -> Option<Time> {
         let deadlines = self.rounds().map(|(.., round)| round.idle_deadline(Time::ZERO));
         deadlines

@@ -1,9 +1,7 @@
-//! Decides what a reconciliation round (one comparison of stored transactions with a linked peer) covers, and
-//! picks the peers for rounds.
+//! Decides which registers a round compares (its *scope*), and picks the peers for rounds.
 //!
 //! The scope is all open registers (`Open`), the open registers that both peers hold if one holds only some
-//! (`Chosen`), or the private registers of which both are members (`Private`). A floor is the publication
-//! time before which retention keeps nothing.
+//! (`Chosen`), or the private registers of which both are members (`Private`).
 
 use std::time::Duration;
 
@@ -26,9 +24,9 @@ const CO_MEMBERS_MAX: usize = 16;
 /// After a private register changes, this many periodic rounds run before any may be skipped. Guess: enough
 /// to repair a few lost frames.
 const QUIET_INTERVALS_MIN: u32 = 3;
-/// How long a comparison of quiet private registers lasts, in sync intervals, if a hub serves both peers and
-/// is a member too. Each of them compares with the hub more often, so this only guards against a faulty hub.
-/// Guess: a quarter of an hour.
+/// For how many sync intervals a comparison of quiet private registers stays valid, if a hub serves both
+/// peers and is a member too. Each of the two peers compares with the hub more often, so their own comparison
+/// only guards against a faulty hub. Guess: a quarter of an hour.
 const SERVED_INTERVALS: u32 = 90;
 /// The same between a hub and a peer on a thin line, if the two are the only members. Each then keeps its
 /// transactions in its outbox until the other has them. Guess: two minutes.
@@ -185,8 +183,8 @@ pub(super) fn is_settled(session: &Session, links: &Links, ctx: &Context) -> boo
         && shared.into_iter().all(is_quiet)
 }
 
-/// For how many sync intervals a comparison of the `shared` private registers lasts. Comparisons over a thin
-/// line last longer. A *hub* is a peer with a better line, which *serves* the peers that are linked to it.
+/// For how many sync intervals a comparison of the `shared` private registers stays valid. Comparisons over a
+/// thin line stay valid longer.
 fn count_settled_intervals(session: &Session, shared: &[RegisterId], links: &Links, ctx: &Context) -> u32 {
     let is_pair = |id: &RegisterId| ctx.registers.get(id).is_some_and(|register| register.members.len() == 2);
     let covers = |hub: &Session| {

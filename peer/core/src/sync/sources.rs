@@ -1,13 +1,13 @@
-//! Keeps a peer from downloading the same backlog (a large number of missed transactions) from two peers,
-//! while it still downloads different backlogs in parallel.
+//! Keeps a peer from downloading the same backlog from two peers, while it still downloads different backlogs
+//! in parallel.
 //!
 //! For example, a shop that was offline finds the same missing transactions at two offices, and should
 //! download them once. An office finds different transactions at each shop, and should download from all
 //! shops.
 //!
-//! During a download, a *round* (one comparison of stored transactions) with another peer therefore requests
-//! just one transaction, as a *sample*. If the download has brought transactions of the same *series* (origin
-//! and register), the other peer is assumed to offer the same backlog.
+//! During a download, a round with another peer therefore requests just one transaction, as a *sample*. If
+//! the download has brought transactions of the same *series* (origin and register), the other peer is
+//! assumed to offer the same backlog.
 
 use std::time::Duration;
 

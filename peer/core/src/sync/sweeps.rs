@@ -1,16 +1,14 @@
 //! Keeps reconciliation working when one of two peers refuses many of the other's transactions
 //! (docs/internals/reconciliation.md).
 //!
-//! A *round* is one comparison of stored transactions with a linked peer. It handles as many differences as
-//! fit into its messages, and leaves the rest to the next round. But refused transactions remain differences
-//! for ever. If they fill the messages, no round gets past them.
+//! A round handles as many differences as fit into its messages, and leaves the rest to the next round. But
+//! refused transactions remain differences for ever. If they fill the messages, no round gets past them.
 //!
-//! A *sweep* solves this by comparing all ranges of the store in order. Each step looks like an ordinary
-//! round with one question and one answer, so the remote peer needs no support for sweeps. `Tiles` decides
-//! what to ask. This file decides when, and requests the missing transactions.
+//! A sweep solves this by comparing all ranges of the store in order. Each step looks like an ordinary round
+//! with one question and one answer, so the remote peer needs no support for sweeps. `Tiles` decides what to
+//! ask. This file decides when, and requests the missing transactions.
 //!
-//! A *tile* is one of the ranges that a sweep compares. A remote transaction is *settled* once this peer
-//! holds it or has refused it. A *floor* is the publication time before which retention keeps nothing.
+//! A remote transaction is *settled* once this peer holds it or has refused it.
 
 use std::collections::VecDeque;
 use std::time::Duration;

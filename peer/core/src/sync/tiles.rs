@@ -1,14 +1,13 @@
-//! Tracks the progress of a *sweep*, which compares this peer's whole store with a remote peer's. The
-//! transactions are divided into adjacent ranges, called *tiles*, which are compared from first to last.
+//! Tracks the progress of a sweep (`sweeps.rs`). The transactions are divided into adjacent ranges, called
+//! *tiles*, which are compared from first to last.
 //!
 //! A tile that differs is split until the remote peer can list its ids in one message. Each tile then stores
-//! a fingerprint (a count and a sum of ids) of the remote transactions that this peer already holds or has
-//! refused. The next sweep skips the tile if the remote peer still has that fingerprint. So memory and
-//! traffic do not grow with the number of refused transactions.
+//! a fingerprint of the remote transactions that this peer already holds or has refused. The next sweep skips
+//! the tile if the remote peer still has that fingerprint. So memory and traffic do not grow with the number
+//! of refused transactions.
 //!
 //! In each step, `ask` makes the *question* for the remote peer, `queries` reads the store for the ranges of
-//! its answer, and `apply` updates the tiles. A *floor* is the publication time before which a peer keeps
-//! nothing.
+//! its answer, and `apply` updates the tiles.
 
 use super::ranges::without;
 use super::round::MISSING_REMOTELY_MAX;

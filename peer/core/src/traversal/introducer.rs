@@ -1,6 +1,6 @@
-//! The role of the *introducer*: a peer that helps two other peers behind NATs to link. It tells each peer
-//! the public address at which it sees the other, and forwards the *steps* (messages) by which the two agree
-//! on a hole punch. It keeps no state about a pair, and opens no connection.
+//! Serves as observer and introducer for other peers behind NATs. The introducer tells each of two peers the
+//! public address at which it sees the other, and forwards the steps of their punch. It keeps no state about
+//! a pair, and opens no connection.
 //!
 //! A peer on the introducer's own LAN is seen at a private address. It shares the introducer's NAT, so a peer
 //! on the internet is told the introducer's public IP address in its place.
@@ -19,8 +19,8 @@ const OBSERVE_PAUSE: Duration = Duration::from_secs(10);
 
 /// Answers an `Observe` request with the address at which this peer sees the sender.
 ///
-/// Peers at the same public IP address may be *neighbours* on one LAN. If the sender looks for neighbours,
-/// the answer names the other such peers, and on the first request those are told about the sender too.
+/// Peers at the same public IP address may be neighbours on one LAN. If the sender looks for neighbours, the
+/// answer names the other such peers, and on the first request those are told about the sender too.
 pub(super) fn report_address(link: LinkId, finds_neighbours: bool, net: &mut Topology<'_>) {
     let Some(session) = net.links.get_mut(link) else { return };
     let Some(address) = session.public_address() else { return };

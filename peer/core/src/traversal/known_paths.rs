@@ -1,13 +1,13 @@
-//! `KnownPaths`: remembers the addresses of each *punched* link (a link through NATs), and reopens a lost
-//! link at those addresses without an introducer. The driver stores them, so this also works after a restart.
+//! `KnownPaths`: remembers the addresses of each punched link, and reopens a lost link at those addresses
+//! without an introducer. The driver stores them, so this also works after a restart.
 //!
 //! A punch succeeds only while both peers try. They cannot agree on a moment, so both try in *slots*: when
 //! the wall clock of the link's TLS client reaches a multiple of an interval. The other peer knows from the
 //! lost link how far its own clock differs. The interval doubles as a backoff, so the slots of a longer
 //! interval are also slots of a shorter one.
 //!
-//! A *public peer* is a peer that all members can dial. While this peer has a link to a public peer, the
-//! public peer can introduce it, so the retries are rare and soon end.
+//! While this peer has a link to a public peer (see `Topology::has_public_peer`), the public peer can
+//! introduce it, so the retries are rare and soon end.
 
 use core::net::SocketAddr;
 use std::collections::BTreeMap;

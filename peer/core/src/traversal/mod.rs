@@ -1,17 +1,20 @@
 //! NAT traversal: links the peers that cannot be dialled to each other, so that they stay connected when the
 //! peers that can be dialled are lost (docs/internals/traversal.md).
 //!
-//! Such a link is a *shortcut*. It goes over a LAN to a *neighbour*, or through NATs by a *punch* (TCP hole
-//! punching). An *ordinary* link is neither a shortcut nor relayed. A peer is *cut off* while it has no
-//! ordinary link.
+//! Such a link is a *shortcut*. It goes over a LAN to a neighbour (a *local link*), or through NATs by a
+//! *punch* (TCP hole punching). An *ordinary* link is neither a shortcut nor relayed. For *cut off*, see
+//! `Links::is_cut_off`.
+//!
+//! A linked third peer helps in two roles. As an *observer*, it reports the public address at which it sees
+//! this peer. As an *introducer*, it forwards the *steps* (messages) by which two peers agree on a punch.
 //!
 //! | part | does | timer |
 //! |---|---|---|
 //! | `Neighbours` | finds the peers on this peer's LAN, and dials their local addresses | `Neighbours` |
 //! | `Punches` | links to a few peers through NATs | `Punches` |
-//! | `KnownPaths` | remembers the addresses of punched links, and retries lost ones without an introducer | `Punches` |
+//! | `KnownPaths` | reopens lost punched links at their old addresses, without an introducer | `Punches` |
 //! | `observation.rs` | learns where other peers see this one, and what that says about its NAT | `Observe` |
-//! | `introducer.rs` | serves other peers: reports their addresses, and forwards the messages of their punches | |
+//! | `introducer.rs` | serves other peers as observer and introducer | |
 //!
 //! A peer that all members can dial sets none of these timers, unless it has a neighbour that cannot be
 //! dialled.
@@ -52,7 +55,6 @@ use crate::view::{PeerView, Size};
 /// Addresses of this machine that are kept; further ones are ignored. Guess: a host of containers has dozens.
 const OWN_ADDRESSES_MAX: usize = 256;
 
-/// The traversal subsystem.
 #[derive(Debug, Default)]
 pub(crate) struct Traversal {
     pub(crate) neighbours: Neighbours,
@@ -94,8 +96,7 @@ impl Traversal {
         has_changed
     }
 
-    /// Runs on `Timer::Punches`. No punch is made to a *promising* neighbour, which is one that a link over
-    /// the LAN may still reach.
+    /// Runs on `Timer::Punches`. No punch is made to a neighbour that a local link may still reach.
     pub(crate) fn check_punches(&mut self, net: &mut Topology<'_>) {
         self.punches.check(|peer| self.neighbours.is_promising(peer), net);
     }
@@ -148,8 +149,8 @@ impl Traversal {
     /// Handles the end of the last link to a peer.
     pub(crate) fn last_link_ended(&mut self, session: &Session, ctx: &mut Context) {
         match session.path {
-            // A LAN link that was not closed on purpose (`unused`) is lost. The beacons, which announce this
-            // peer on the LAN, return to their shortest pause, so that the two peers soon meet again.
+            // A LAN link that was not closed on purpose (`unused`) is lost. The beacons return to their
+            // shortest pause, so that the two peers soon meet again.
             LinkPath::Local if !session.closure.unused => self.neighbours.beacons.restart(),
             // A punched link is connected again only if it was the link in use (`was_active`).
             LinkPath::Punched if session.was_active => self.punches.link_ended(session, ctx),
@@ -189,8 +190,7 @@ impl Traversal {
                     link.address.as_str().strip_prefix("via ")
                 }
                 Some(_) => continue,
-                // No detour is shown if this peer has no link at all, or the other peer is banned, revoked or
-                // removed (shut out).
+                // No detour is shown if this peer has no link at all, or the other peer is shut out.
                 None if links.linked() == 0 || membership.connector.is_shut_out(&peer.id) => continue,
                 None => hub,
             };

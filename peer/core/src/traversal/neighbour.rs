@@ -1,12 +1,9 @@
 //! `Neighbour`: the addresses and the dials of one peer that may be on this peer's LAN.
 //!
 //! An address is a *hint* until a link has proved it. Many LANs have a 192.168.1.12, so a hint may lead to
-//! any machine. A *beacon* is a broadcast by which a peer tells its LAN where it listens.
+//! any machine.
 //!
-//! An *observer* is a linked peer that sees the neighbour and this peer at the same public address. The two
-//! can then *exchange* their LAN addresses on a link that the observer relays.
-//!
-//! A *member* is a peer in this peer's table of the network's peers. A *local link* is a link over the LAN.
+//! `neighbours.rs` explains where hints come from, and what an exchange of addresses is.
 
 use core::net::SocketAddr;
 use std::collections::VecDeque;
@@ -31,7 +28,6 @@ const BEACON_SILENCE_MIN: Duration = Duration::from_secs(60);
 /// Attempts to exchange addresses through an observer that has named the neighbour. The number is a guess.
 const EXCHANGES_MAX: u8 = 3;
 
-/// Where a hint comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum HintSource {
     Beacon,
@@ -91,7 +87,8 @@ pub(super) fn is_usable_hint(peer: PeerId, hint: SocketAddr, log: &AttemptLog, n
 }
 
 impl Neighbour {
-    /// Whether no attempt has failed since the last local link or the last new information, such as a hint.
+    /// Whether a local link may still reach the neighbour: no attempt has failed since the last local link or
+    /// the last new information, such as a hint.
     pub(super) fn is_promising(&self) -> bool {
         self.failures == 0
     }

@@ -1,16 +1,17 @@
 //! `Neighbours`: finds the peers on this peer's LAN, and keeps local links to them. Runs on
 //! `Timer::Neighbours`.
 //!
-//! A *local link* is a link over the LAN. A peer counts as a *neighbour* if its beacon (a broadcast on the
-//! LAN) was heard, if an *observer* (a linked peer) sees it at this peer's public address, or if the two have
-//! had a local link. A neighbour is *promising* while no attempt to reach it has failed.
+//! A peer enters the table of neighbours in one of three ways:
 //!
-//! A *punched* link goes through NATs by hole punching, and a *relayed* link through a third peer. A link
-//! that is not local, punched or relayed is *ordinary*. Two neighbours that an observer has named *exchange*
-//! their local addresses over a relayed or punched link, and can then dial each other on the LAN.
+//! - This peer hears its beacon (`beacons.rs`), and dials the address in it.
+//! - An observer *names* it: the observer sees both peers at the same public address, so they may share a
+//!   LAN. The two then *exchange* their local addresses over a relayed or punched link, and dial those.
+//! - The two peers have a local link, or had one in an earlier run. The address at which the neighbour
+//!   listened is then *proven*, and the driver stores it.
 //!
 //! The neighbours of a LAN form a ring by id, and each links only to the next in both directions. So the
-//! traffic of an idle peer does not grow with the number of neighbours.
+//! traffic of an idle peer does not grow with the number of neighbours. If an attempt to reach the next
+//! neighbour fails, that neighbour is no longer *promising*, and this peer also tries the one after it.
 
 use core::net::SocketAddr;
 use std::collections::BTreeMap;
@@ -27,13 +28,12 @@ use crate::network::path::{LOCAL_ADDRESSES_MAX, LinkPath, NEIGHBOURS_MAX, Traver
 use crate::types::{LinkId, OpId, PeerId, TransportKind};
 use crate::view::Size;
 
-/// The neighbours, and the search for further ones.
 #[derive(Debug, Default)]
 pub(crate) struct Neighbours {
     all: BTreeMap<PeerId, Neighbour>,
     log: AttemptLog,
     pub(super) beacons: BeaconSchedule,
-    /// The neighbours' addresses as last given to the driver for storing.
+    /// The proven addresses, as last given to the driver for storing.
     saved: Vec<(PeerId, SocketAddr)>,
 }
 
@@ -45,12 +45,10 @@ impl Neighbours {
         ]
     }
 
-    /// Whether the peer is a neighbour that a local link may yet reach.
     pub(super) fn is_promising(&self, peer: &PeerId) -> bool {
         self.all.get(peer).is_some_and(Neighbour::is_promising)
     }
 
-    /// Whether the peer has a local address at which it does not answer.
     pub(super) fn is_blocked(&self, peer: &PeerId) -> bool {
         self.all.get(peer).is_some_and(Neighbour::is_blocked)
     }
@@ -64,8 +62,8 @@ impl Neighbours {
         self.saved = self.list_proven();
     }
 
-    /// Returns the entry of a neighbour, and schedules a check. `None` if the search is off, or the table is
-    /// full of promising neighbours.
+    /// Returns the entry of a neighbour, which is added if necessary, and schedules a check. Returns `None`
+    /// if LAN discovery is off, or if the table is full of promising neighbours.
     fn admit(&mut self, peer: PeerId, ctx: &mut Context) -> Option<&mut Neighbour> {
         if ctx.config.traversal.is_none() || !ctx.config.discovery.lan || peer == ctx.me {
             return None;
@@ -77,14 +75,15 @@ impl Neighbours {
                 let evicted = *failing.min_by_key(|(_, neighbour)| neighbour.proven.is_some())?.0;
                 self.all.remove(&evicted);
             }
-            // A new neighbour has not heard this peer yet.
+            // The new neighbour may not have heard this peer's beacon yet, so send the next one soon.
             self.beacons.restart();
         }
         ctx.wake_at(Timer::Neighbours, ctx.now.time);
         Some(self.all.entry(peer).or_default())
     }
 
-    /// Handles a change of this machine's addresses.
+    /// Handles a change of this machine's addresses: sends beacons at the shortest pause, retries every
+    /// neighbour, and sends the new addresses to the linked ones.
     pub(super) fn restart_search(&mut self, net: &mut Topology<'_>) {
         self.beacons.restart();
         for (peer, neighbour) in &mut self.all {
@@ -112,7 +111,7 @@ impl Neighbours {
         }
     }
 
-    /// Handles the peers that an observer sees at this peer's public address.
+    /// Handles the peers that an observer has named. They are ignored if this machine has no LAN address.
     pub(super) fn receive_names(&mut self, observer: PeerId, peers: &[PeerId], net: &mut Topology<'_>) {
         for peer in peers {
             if !net.ctx.local_addresses.is_empty()
@@ -136,7 +135,8 @@ impl Neighbours {
         let peer = session.peer.id;
         let Some(neighbour) = self.all.get_mut(&peer) else { return };
         if let Some(source) = lan_address_of(session, net.ctx) {
-            // The accepting side learns only here at which port the neighbour listens.
+            // This is a local link. If the neighbour has dialled it, this peer learns only from these
+            // addresses at which port the neighbour listens.
             let listening = addresses.iter().copied().find(|address| address.ip() == source.ip());
             neighbour.proven = listening.or(neighbour.proven);
         } else if neighbour.observer.is_some() {
@@ -172,16 +172,17 @@ impl Neighbours {
     /// Sends the beacons, dials and addresses that are due, closes the relayed links that only served to
     /// exchange addresses, and stores the neighbours' addresses if they have changed.
     pub(crate) fn check(&mut self, net: &mut Topology<'_>) {
-        // A peer that answers at an advertised address needs no shortcut.
+        // Forget the neighbours that can be dialled and have an ordinary link, because they need no shortcut.
         self.all.retain(|peer, _| {
             !net.links.active_link_to(peer).is_some_and(|session| session.is_ordinary() && session.reachable)
         });
-        // A *hidden* peer advertises no address, so it cannot be dialled from outside its LAN.
+        // A peer that advertises no address cannot be dialled from outside its LAN.
         let is_hidden = net.ctx.config.advertise.is_empty();
         if is_hidden || !self.all.is_empty() {
             net.schedule_check(Timer::Neighbours);
         }
-        // Until it is *settled*, a peer that has just started may still find an address to advertise.
+        // A peer that has just started may still find an address to advertise. Until it is settled, it
+        // therefore sends beacons only if it already knows a neighbour.
         let sends_beacons =
             is_hidden && !net.ctx.local_addresses.is_empty() && (net.is_settled() || !self.all.is_empty());
         let is_urgent = net.links.is_cut_off() || self.all.values().any(Neighbour::is_blocked);
@@ -200,13 +201,13 @@ impl Neighbours {
         }
     }
 
-    /// The neighbours that have had a local link, each with the address at which it listened.
     fn list_proven(&self) -> Vec<(PeerId, SocketAddr)> {
         self.all.iter().filter_map(|(peer, neighbour)| Some((*peer, neighbour.proven?))).collect()
     }
 
-    /// Connects to the wanted neighbours that have no link. Closes surplus local links once no promising
-    /// neighbour is waited for.
+    /// Connects to the wanted neighbours that have no link. The local links to other neighbours are closed
+    /// only once each wanted neighbour is linked or no longer promising, because they may be needed until
+    /// then.
     fn keep_links(&mut self, net: &mut Topology<'_>) {
         let wanted = self.choose_wanted(net);
         let mut is_complete = true;
@@ -221,8 +222,10 @@ impl Neighbours {
         }
     }
 
-    /// The neighbours to link to: in each direction of the ring, all up to the first that is linked or
-    /// promising. Also those to which a link is needed anyway, and would otherwise be relayed.
+    /// The neighbours to link to. In each direction of the ring, these are all neighbours up to and including
+    /// the first that is linked or promising. If there is no such neighbour, all are wanted. A neighbour is
+    /// also wanted if this peer needs a link to it anyway, as for a private register, because that link would
+    /// otherwise be relayed.
     fn choose_wanted(&self, net: &Topology<'_>) -> Vec<PeerId> {
         let me = net.ctx.me;
         // The ring begins after this peer's id. Its first entries are therefore the next neighbours, and its
@@ -261,15 +264,16 @@ impl Neighbours {
     }
 }
 
-/// Whether a neighbour has a link that a local one would not replace. An ordinary link counts even if it
-/// leaves the LAN, because it ranks above a local one.
+/// Whether a neighbour needs no new local link, because it has a local or an ordinary link. An ordinary link
+/// counts even if it leaves the LAN, because a local link would not replace it.
 fn is_linked_on_lan(peer: &PeerId, net: &Topology<'_>) -> bool {
     net.links
         .active_link_to(peer)
         .is_some_and(|session| session.path == LinkPath::Local || session.is_ordinary())
 }
 
-/// The remote address of a local link. `None` if the dialler only claims that the link is local.
+/// The remote address of a local link. `None` for any other link, and if the dialler claims that the link is
+/// local but its address is not on this machine's LAN.
 fn lan_address_of(session: &Session, ctx: &Context) -> Option<SocketAddr> {
     if session.path != LinkPath::Local {
         return None;

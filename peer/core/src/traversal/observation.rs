@@ -1,5 +1,5 @@
-//! Asks linked peers, the *observers*, from which address they see this peer connect. Unlike STUN, that shows
-//! what the NAT does with TCP.
+//! Asks observers from which address they see this peer connect. Unlike STUN, that shows what the NAT does
+//! with TCP.
 
 use std::time::Duration;
 
@@ -31,8 +31,7 @@ pub(crate) fn request_observations(net: &mut Topology<'_>) {
     let mut requests = Vec::new();
     for session in net.links.iter_mut() {
         // A peer that advertises an address gets here if only some members can dial it, as with a LAN
-        // address. Its only introducer (a peer that arranges a punch) may be one that has dialled it, so it
-        // asks on accepted links too.
+        // address. Its only introducer may be one that has dialled it, so it asks on accepted links too.
         let is_useful = session.dialled || session.path == LinkPath::Punched || !is_hidden;
         let can_answer = session.phase == LinkPhase::Ready
             && session.capabilities.traverses
@@ -44,7 +43,7 @@ pub(crate) fn request_observations(net: &mut Topology<'_>) {
         if is_useful && can_answer && is_due && session.traversal.observed.is_none() {
             session.traversal.asked_at = Some(now);
             // A peer that advertises no address also asks which peers share its public address, because they
-            // may be on its LAN. It asks that only on *ordinary* links: not local, punched or relayed.
+            // may be on its LAN. It asks that only on ordinary links.
             requests.push((session.link, is_hidden && net.ctx.config.discovery.lan && session.is_ordinary()));
         }
     }

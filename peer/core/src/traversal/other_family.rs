@@ -80,7 +80,6 @@ impl OtherFamily {
         Err(ProbeState::Pending)
     }
 
-    /// Handles the result of a probe.
     pub(super) fn observed(&mut self, source: ObservedSource, now: Time) {
         self.probed_at = None;
         self.result = Some((now, source));

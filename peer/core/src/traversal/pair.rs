@@ -1,8 +1,5 @@
-//! `Pair`: the progress of a *punch* (TCP hole punching through NATs) with one other peer, and the backoff
-//! after it has failed or was refused. `punches.rs` drives it.
-//!
-//! The two peers agree on the punch in *steps* (request, accept, start), which an *introducer* forwards: a
-//! third peer that is linked to both.
+//! `Pair`: the progress of a punch with one other peer, and the backoff after it has failed or was refused.
+//! `punches.rs` drives it.
 
 use core::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -79,7 +76,7 @@ impl Pair {
         self.since = now;
     }
 
-    /// The id of the connection attempt that the driver (the code that does the I/O) is making, if any.
+    /// The id of the connection attempt that the driver is making, if any.
     pub(super) fn op(&self) -> Option<OpId> {
         match self.stage {
             Stage::Connecting(op) => Some(op),
@@ -87,7 +84,6 @@ impl Pair {
         }
     }
 
-    /// Whether the current stage has timed out.
     pub(super) fn is_overdue(&self, now: Time) -> bool {
         let timeout = if self.op().is_some() { PUNCH_TIMEOUT } else { STEP_TIMEOUT };
         self.stage != Stage::Idle && now.since(self.since) >= timeout

@@ -1,12 +1,12 @@
 //! `Punches`: keeps a few links through NATs, by TCP hole punching. Runs on `Timer::Punches`.
 //!
-//! The steps follow the `DCUtR` protocol of libp2p. They go through an *introducer*, a third peer that is
-//! linked to both peers and tells each the other's public address. One peer sends `Request`, and measures the
-//! time until `Accept`. It then sends `Start`, and connects after half that time. The other peer connects
-//! when `Start` arrives, so that the two SYNs cross between the NATs.
+//! The steps follow the `DCUtR` protocol of libp2p. They go through an introducer, which tells each peer the
+//! other's public address. One peer sends `Request`, and measures the time until `Accept`. It then sends
+//! `Start`, and connects after half that time. The other peer connects when `Start` arrives, so that the two
+//! SYNs cross between the NATs.
 //!
-//! The peers that some members cannot dial form a ring by id (`ring.rs`). This peer punches to a *successor*,
-//! one of the next peers on the ring, and possibly along a *chord*, a link across the ring.
+//! This peer punches to one of its successors on the ring of peers that some members cannot dial, and
+//! possibly along a chord (`ring.rs`).
 
 use core::net::{IpAddr, SocketAddr};
 use core::ops::Range;
@@ -89,7 +89,6 @@ impl Punches {
         self.pairs.get(peer)?.obstacle()
     }
 
-    /// Handles a change of this machine's addresses.
     pub(super) fn local_addresses_changed(&mut self) {
         self.known_paths.reset_backoff();
         self.other_family = OtherFamily::default();
@@ -193,8 +192,8 @@ impl Punches {
     }
 
     /// The successors up to the first that is linked, can be dialled or is promising. A peer without a public
-    /// peer (a peer that all members can dial) goes on to the second such successor, because once the first
-    /// has failed, no peer could introduce it to another.
+    /// peer goes on to the second such successor, because once the first has failed, no peer could introduce
+    /// it to another.
     fn choose_successors(&self, net: &Topology<'_>) -> Vec<PeerId> {
         let links_wanted = if net.has_public_peer() { 1 } else { 2 };
         let failed_max = if own_mapping(net.links).changes_ports() {
@@ -442,7 +441,6 @@ impl Punches {
         }
     }
 
-    /// Handles the end of a punched link.
     pub(super) fn link_ended(&mut self, session: &Session, ctx: &mut Context) {
         let pair = self.pair(session.peer.id);
         let is_arranging = pair.stage != Stage::Idle;
@@ -483,9 +481,8 @@ fn count_links(path: LinkPath, links: &Links) -> usize {
     links.active().filter(|session| session.path == path).count()
 }
 
-/// The links to the peers that may introduce this peer to `peer`, best first. The *grid* divides the network
-/// into rows of peers. Peers in the row of `peer` are preferred, because `peer` is linked to every peer of
-/// its row that can be dialled.
+/// The links to the peers that may introduce this peer to `peer`, best first. Peers in the row of `peer` are
+/// preferred, because `peer` is linked to every peer of its row that can be dialled.
 fn list_introducers(peer: &PeerId, net: &Topology<'_>) -> Vec<LinkId> {
     let ctx = &*net.ctx;
     let directory = &net.membership.directory;

@@ -1,5 +1,5 @@
-//! `Route`: the two addresses of one punch (TCP hole punching), and the rules for which addresses of other
-//! machines this peer connects to. An *introducer* is a linked peer that arranges the punch.
+//! `Route`: the two addresses of one punch, and the rules for which addresses of other machines this peer
+//! connects to.
 
 use core::net::SocketAddr;
 

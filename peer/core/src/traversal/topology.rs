@@ -1,8 +1,5 @@
 //! `Topology`: the state that NAT traversal borrows from other subsystems while it handles one input, and the
 //! rules that its parts share.
-//!
-//! A *shortcut* is a link that traversal has opened, over a LAN or through NATs. A peer is *cut off* while it
-//! has no link to the wider network.
 
 use core::net::SocketAddr;
 use std::time::Duration;
@@ -25,7 +22,6 @@ const ADDRESS_WAIT: Duration = Duration::from_secs(3);
 /// again and again. Guess.
 const SHORTCUT_AGE_MIN: Duration = Duration::from_secs(30);
 
-/// The members, the bans and the links.
 pub(crate) struct Topology<'a> {
     pub(crate) membership: &'a Membership,
     pub(crate) trust: &'a Trust,

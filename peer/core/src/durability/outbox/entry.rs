@@ -1,9 +1,4 @@
-//! One entry of the *outbox*, the list of transactions submitted here that are not known to be delivered.
-//!
-//! A peer that is asked about the transaction and does not hold it *denies* it. To *republish* a transaction
-//! is to sign it again with a new publication time. A *floor* is the publication time before which peers keep
-//! and accept nothing. A transaction is *returned* if the store has set it aside and put it back in the
-//! outbox, because this peer was removed as a writer of its private register.
+//! One entry of the outbox. `outbox.rs` explains when a transaction is *copied*, *denied* or *returned*.
 
 use std::time::Duration;
 
@@ -21,7 +16,6 @@ pub(super) const DENIED_MIN: u32 = 10;
 /// A transaction counts as undeliverable only after it has been tracked for this long.
 const UNDELIVERABLE_AFTER: Duration = Duration::from_secs(60);
 
-/// A transaction in the outbox.
 #[derive(Debug, Default)]
 pub(super) struct OutboxEntry {
     /// When tracking began.
@@ -34,13 +28,12 @@ pub(super) struct OutboxEntry {
     pub(super) private: Option<RegisterId>,
     /// The store has set the transaction aside, or may be about to. No confirmation removes such an entry.
     pub(super) is_returned: bool,
-    /// A peer that is not meant to keep the transaction has confirmed a second copy of it.
+    /// A peer that is no destination has confirmed a second copy of the transaction.
     pub(super) is_copied: bool,
     /// How often a peer has denied the transaction since it was last republished.
     pub(super) denied: u32,
     /// The number of denials before the transaction was last republished.
     pub(super) denied_earlier: u32,
-    /// How often the transaction was republished.
     pub(super) republications: u32,
     /// When the store confirmed the last republication.
     pub(super) republished_at: Time,
@@ -49,7 +42,6 @@ pub(super) struct OutboxEntry {
     pub(super) republishing: Republishing,
 }
 
-/// Whether a transaction is being republished.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) enum Republishing {
     #[default]
@@ -75,7 +67,6 @@ pub(crate) trait Floors: Fn(Option<RegisterId>) -> Option<WallTime> {}
 impl<F: Fn(Option<RegisterId>) -> Option<WallTime>> Floors for F {}
 
 impl OutboxEntry {
-    /// The entry's key in the outbox's queues.
     pub(super) fn queue_key(&self, id: TxId) -> (Time, SyncKey) {
         (self.at, SyncKey { published: self.first_published, id })
     }

@@ -1,9 +1,8 @@
-//! Keeps transactions of the outbox in the order in which this peer began to track them. The outbox has the
-//! transactions that were submitted at this peer and are not yet known to be delivered.
+//! Keeps transactions of the outbox in the order in which this peer began to track them.
 //!
 //! `Outbox` reads a queue from its oldest end, to find the transactions that are old enough to ask other
 //! peers about, or that a reconciliation round has covered. Each private register has its own queue, because
-//! only its members may be asked about it. The open (not private) registers share one queue.
+//! only its members may be asked about it. The open registers share one queue.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};

@@ -2,9 +2,9 @@
 //! *full member* has confirmed each of them by its id. A full member keeps the register for as long as the
 //! register declares. Owns `Timer::Trim`.
 //!
-//! *Rounds*, the comparisons of two stores, leave such old transactions out, or this peer would fetch them
-//! again. A *pass* therefore goes through the old transactions of one register in *pages*, asks one member
-//! about each page, and sends what that member lacks. One pass runs at a time.
+//! Rounds leave such old transactions out, or this peer would fetch them again. A *pass* therefore goes
+//! through the old transactions of one register in *pages*, asks one member about each page, and sends what
+//! that member lacks. One pass runs at a time.
 //!
 //! A drain and `register leave` rely on rounds. They request a pass to learn about the rest.
 

@@ -1,4 +1,4 @@
-//! Checks that another member stores a *page* of this peer's old transactions, and decides when to send the
+//! Checks that another member stores a page of this peer's old transactions, and decides when to send the
 //! ones that it lacks. Works on ids and times, not links.
 //!
 //! This peer first sends only its own transactions. Both tills of a shop hold all its sales, and would
@@ -80,7 +80,7 @@ impl Page {
 
     /// Takes the next step. While the link `is_busy`, a transaction may merely be queued, so only the first
     /// question and this peer's own transactions are sent. `is_own` is true for the transactions that are
-    /// still in this peer's outbox: submitted here, and not known to be delivered.
+    /// still in this peer's outbox.
     pub(super) fn step(&mut self, is_busy: bool, is_own: impl Fn(&TxId) -> bool, now: Time) -> PageStep {
         if self.unconfirmed.is_empty() {
             return PageStep::Finish;

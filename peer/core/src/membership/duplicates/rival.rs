@@ -1,9 +1,8 @@
 //! Watches for a *rival*: another process that runs under this peer's own identity.
 //!
-//! Each start of a process has a number, its *incarnation*, which is about the wall time of the start. The
-//! process puts that number into its *record*, its signed self-description. A record's `sequence` is the wall
-//! time of its signature. Other peers prefer the higher incarnation, and *supersede* (close) their links to
-//! the lower one.
+//! The incarnation in a record is about the wall time at which its process started. The record's `sequence`
+//! is the wall time of its signature. Other peers prefer the higher incarnation, and supersede their links to
+//! the lower one (`superseded_links.rs`).
 //!
 //! A record with this peer's identity and another incarnation may be left from this peer's previous start.
 //! There are three cases:
@@ -49,9 +48,8 @@ pub(crate) struct RivalWatch {
     began: u64,
     /// The incarnation in this peer's record, if it was raised above that of this start.
     raised_incarnation: u64,
-    /// When a member (a known peer) last preferred another process with this peer's identity.
+    /// When a member last preferred another process with this peer's identity.
     last_superseded: Option<Time>,
-    /// When the rival was last reported.
     reported_at: Option<Time>,
 }
 
@@ -67,7 +65,6 @@ struct Rival {
 }
 
 impl RivalWatch {
-    /// Creates the state for a process that starts at `wall`.
     pub(crate) fn new(wall: WallTime) -> Self {
         Self { began: wall.as_unix_ms(), ..Self::default() }
     }

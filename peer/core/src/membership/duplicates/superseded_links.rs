@@ -4,8 +4,7 @@
 //! peer closes it. That also happens after a mere restart, because a link can outlive its process. So both
 //! links get a ping, and only two answers prove that two processes run.
 //!
-//! A *record* is a peer's signed description of itself. Each of the two processes is sent the other's record,
-//! so that it can report the duplicate too.
+//! Each of the two processes is sent the other's record, so that it can report the duplicate too.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -144,7 +143,6 @@ impl SupersededLinks {
         is_new
     }
 
-    /// Sizes of the bounded collections.
     pub(crate) fn sizes(&self) -> [Size; 2] {
         [
             Size { name: "identities reported as duplicate", len: self.reported.len(), max: REPORTED_MAX },

@@ -8,7 +8,6 @@ use crate::types::Address;
 /// log.
 pub(super) const REPORT_INTERVAL: Duration = Duration::from_secs(15 * 60);
 
-/// Formats addresses for a warning.
 pub(super) fn format_addresses(addresses: &[Address]) -> String {
     if addresses.is_empty() {
         return "an unknown address".to_owned();

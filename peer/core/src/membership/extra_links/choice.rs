@@ -1,9 +1,5 @@
 //! Chooses the peers for each purpose of `ExtraLinks`. Each function returns its peers, the most important
 //! first.
-//!
-//! A *partial* peer holds only some of the open (non-private) registers, and a *full* peer holds all. A
-//! *failure domain* is a zone or a site, whose peers may fail together. A *destination* keeps transactions
-//! for longer than this peer, and must confirm them before this peer deletes them.
 
 use std::collections::BTreeMap;
 
@@ -25,9 +21,9 @@ const OUTSIDE_HOLDERS: usize = 3;
 /// Destinations that this peer links to: one may be down.
 const DESTINATIONS: usize = 2;
 
-/// The members that `me` links to, most important first: all of a small set; in a large one those at
-/// distances 1, 2, 4, ... in both directions on the ring of ids, so that both ends want each link. `set` is
-/// sorted and contains `me`.
+/// The members of a private register that `me` links to, most important first: all of a small set; in a large
+/// one those at distances 1, 2, 4, ... in both directions on the ring of ids, so that both ends want each
+/// link. `set` is sorted and contains `me`.
 pub(super) fn neighbours_in(set: &[PeerId], me: &PeerId) -> Vec<PeerId> {
     let own = set.partition_point(|peer| peer < me);
     let len = set.len();

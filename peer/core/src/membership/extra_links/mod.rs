@@ -1,13 +1,12 @@
-//! Dials the peers that this peer needs in addition to its regular links. The regular links follow the
-//! *grid*, which groups peers into rows by their ids and ignores what they store. `Connector` dials those
-//! first, and then calls `ExtraLinks` for links to:
+//! Dials the peers that this peer needs in addition to the grid's links. The grid ignores what peers store.
+//! `Connector` dials the grid's links first, and then calls `ExtraLinks` for links to:
 //!
 //! - the other members of this peer's private registers (its *co-members*);
 //! - the peers with which it replicates cursors for failover;
-//! - peers that keep transactions for longer, and must confirm this peer's (its *destinations*);
-//! - other sites, which are groups of nearby peers such as one cluster (`site_links.rs`);
+//! - its destinations, which must confirm its transactions (see `retention/holder.rs`);
+//! - other sites (`site_links.rs`);
 //! - other failure domains, if applications wait for a copy there;
-//! - peers that hold all open registers, if some peers are *partial* (hold only some).
+//! - peers that hold all open registers, if the network has partial peers.
 //!
 //! This file keeps the set of these *targets*. `choice` picks them, and `target` decides how each is dialled.
 
@@ -97,7 +96,6 @@ impl ExtraLinks {
         is_new
     }
 
-    /// Whether a link to this peer is wanted.
     pub(super) fn wants(&self, peer: &PeerId) -> bool {
         self.targets.contains_key(peer)
     }
@@ -107,7 +105,6 @@ impl ExtraLinks {
         self.targets.get(peer)?.last_error.clone()
     }
 
-    /// The backoff of every wanted peer.
     pub(super) fn retries_mut(&mut self) -> impl Iterator<Item = &mut Retry> {
         self.targets.values_mut().map(|target| &mut target.retry)
     }
@@ -178,7 +175,7 @@ impl ExtraLinks {
         self.update_targets(directory, ctx);
         // A relayed link to a peer that can be dialled is replaced by a direct one. It carries no
         // transactions of open registers, but would keep the grid from dialling that peer. The same holds for
-        // a shortcut (over a LAN or through NATs) to a peer that has found an address since.
+        // a shortcut to a peer that has found an address since.
         for peer in links.relayed().chain(links.shortcuts().map(|session| &session.peer.id)) {
             if self.targets.len() < ctx.config.limits.links_max && directory.is_dialable(peer, &ctx.sites) {
                 self.targets.entry(*peer).or_default();

@@ -1,10 +1,8 @@
-//! Decides when and how to dial one *target*, a peer to which this peer wants a link.
+//! Decides when and how to dial one target of `ExtraLinks`.
 //!
 //! A target is dialled at one of its addresses, or through a *relay*, a peer that is linked to both. The two
-//! ways alternate. A *stopgap* link is relayed, or is a shortcut over a LAN or through NATs. It is replaced
-//! if the target has an address.
-//!
-//! The regular links of a peer follow the *grid*, which groups peers into rows by their ids.
+//! ways alternate. A *stopgap* link is relayed, or is a shortcut. It is replaced if the target has an
+//! address.
 
 use std::time::Duration;
 
@@ -27,10 +25,9 @@ pub(super) struct Target {
     pub(super) retry: Retry,
     /// Since when the link to this peer has been missing; `None` while the link exists.
     pub(super) missing_since: Option<Time>,
-    /// The incarnation (start number) in the target's record at the last attempt. A target that has restarted
-    /// since is dialled at once.
+    /// The incarnation in the target's record at the last attempt. A target that has restarted since is
+    /// dialled at once.
     incarnation: Option<u64>,
-    /// Whether a dial to the target is pending.
     pub(super) is_dialled: bool,
     pub(super) last_error: Option<String>,
 }
