@@ -21,8 +21,6 @@ use crate::client::Client;
 const EXTENSION: &str = "tx";
 /// The longest list of the outbox that is read. A peer sends at most 9 MB.
 const LIST_BYTES_MAX: usize = 16 << 20;
-/// The longest list of a peer before 0.4.0.
-const RELEASED_LIMIT: u32 = 1_000;
 
 #[derive(Serialize)]
 struct FirstLine {
@@ -84,7 +82,7 @@ pub(crate) async fn export(
 /// The ids in the outbox, as many as the peer lists.
 pub(crate) async fn list_outbox_ids(client: &Client) -> Result<v1::Outbox, Failure> {
     let mut node = client.node().max_decoding_message_size(LIST_BYTES_MAX);
-    client.transfer(node.list_outbox(ListOutboxRequest { limit: RELEASED_LIMIT, all_ids: true })).await
+    client.transfer(node.list_outbox(ListOutboxRequest { limit: 0, all_ids: true })).await
 }
 
 /// Writes a file for each transaction in the outbox. The disk may be failing, so one unreadable transaction

@@ -369,7 +369,7 @@ impl Declaration {
     }
 
     /// A digest that two members compare to find out whether their merged declarations are equal. It leaves
-    /// out [`Change::finality`], which versions before 0.3.0 do not read.
+    /// out [`Change::finality`], so that every release computes the same value.
     pub fn digest(&self) -> u64 {
         let mut hash = Sha256::new().chain_update(self.id().0).chain_update(self.signer.as_bytes());
         let (set_in, age_ms) = self.retention.rank();

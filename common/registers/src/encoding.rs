@@ -94,7 +94,7 @@ pub fn encode(declaration: &Declaration) -> Bytes {
             finality: change.finality as i32,
         }
     };
-    // Version 0.1.0 refuses a history in which a removed owner becomes one again, and ignores `later_terms`.
+    // The signed format has the changes after an owner's first removal in `later_terms`.
     let mut history = Vec::new();
     let mut later_terms = Vec::new();
     for changes in declaration.entries() {

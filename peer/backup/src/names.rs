@@ -15,7 +15,7 @@ use sorcha_peer_core::sha256::sha256;
 
 use crate::encryption::KeyId;
 
-/// The folder of the unencrypted objects, and the only folder that version 0.2.0 reads.
+/// The folder of the unencrypted objects.
 pub(crate) const PLAIN_FOLDER: &str = "series";
 const ENCRYPTED_FOLDER: &str = "encrypted";
 /// The folders with objects. A listing in this order misses no object that is being encrypted.

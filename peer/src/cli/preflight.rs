@@ -185,7 +185,7 @@ fn state_directory(config: &Config, checks: &mut Checks) {
         let directory = directory.display();
         return checks.warn(
             "state directory",
-            format!("{shown}, but importing its store of 0.1.0 may need {needed}: add space, or run `sorcha-peer store import {directory} --via FOLDER`"),
+            format!("{shown}, but importing its old store may need {needed}: add space, or run `sorcha-peer store import {directory} --via FOLDER`"),
         );
     }
     match config.retention.bytes {

@@ -323,7 +323,7 @@ async fn objects_that_remain_of_an_old_key_are_neither_needed_nor_taken_for_the_
 #[tokio::test]
 async fn unencrypted_objects_count_in_an_encrypted_backup_only_once_they_are_accepted() {
     let mut scene = Scene::start(&[1]).await;
-    // A writer of 0.2.0 does not see the encrypted objects in a bucket.
+    // A writer without the key runs while the encrypted objects are missing.
     let encrypted = scene.lose("encrypted/");
     scene.use_keys(&[]);
     scene.back_up(&[Change::Publish(1)]).await;

@@ -495,7 +495,7 @@ fn judge_unadmitted_objects(evidence: &Evidence, newest: usize, verdict: &mut Ve
     let Some(first) = paths.first() else { return };
     let message =
         format!("is encrypted, but has received {} unencrypted objects, such as {first}", paths.len());
-    let advice = "A restore ignores them. If a writer of yours added them, such as one of version 0.2.0, stop it and run \
+    let advice = "A restore ignores them. If a writer of yours added them, stop it and run \
         `backup accept-loss`. They then count, and `backup write` encrypts them.";
     // These objects may hold what seems to be lost, so no other loss can be accepted yet.
     verdict.losses.clear();

@@ -1,7 +1,6 @@
 //! The messages between bridges, which travel as JSON in transactions of the peer-to-peer network.
 //!
-//! Each concerns one Sorcha register. Bridges of release aae4963 read the dockets, requests and outcomes, and
-//! ignore the rest.
+//! Each concerns one Sorcha register.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +10,7 @@ use crate::installation::docket::Docket;
 use crate::installation::services::Register;
 
 /// The header in which a submission to a public register names the home that may seal it, by its SPIFFE URI.
-/// Bridges up to 0.3.0 do not set it, and peers up to 0.2.0 do not pass it to or from their bridge.
+/// Older stored submissions lack it.
 pub(crate) const HOME_HEADER: &str = "sorcha-home";
 
 /// A docket, and the record of its register, from which a replica creates its own.

@@ -30,7 +30,7 @@ pub(crate) enum JobResult {
 #[derive(Debug)]
 pub(crate) struct Lease {
     batch: String,
-    /// From 1; 0 at a peer of release aae4963, which has no backoff.
+    /// From 1; 0 for an event that is no message.
     attempt: u32,
 }
 
@@ -113,9 +113,6 @@ impl WorkQueue {
             JobResult::Returned => (0, 0, String::new()),
             JobResult::Failed(reason) => (0, 1, reason),
         };
-        if failed > 0 && lease.attempt == 0 {
-            tokio::time::sleep(Duration::from_millis(self.request.backoff_ms.into())).await;
-        }
         let request = TakeRequest {
             done: lease.batch,
             processed: Some(processed),

@@ -102,7 +102,7 @@ pub(crate) struct RegisterStatus {
     pub(crate) forked_at: Option<u64>,
     /// At the home: submissions wait, because the register lacks published dockets.
     pub(crate) holds_submissions: bool,
-    /// At the home: the replicas, except those of release aae4963.
+    /// At the home: the replicas.
     pub(crate) copies: Vec<CopyStatus>,
     /// What needs an administrator, with the next steps.
     #[serde(with = "problems::json")]

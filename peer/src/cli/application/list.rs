@@ -120,8 +120,7 @@ pub(super) fn read_token_hashes(list: &str, application: &str) -> Result<(u64, V
     Ok((key.line, hashes.ok_or_else(|| advise_editor(application))?))
 }
 
-/// The list with these hashes as the application's `tokenSha256`. A single hash is written without brackets,
-/// which peers of 0.2.0 read too.
+/// The list with these hashes as the application's `tokenSha256`. A single hash has no brackets.
 pub(super) fn set_token_hashes(list: &str, application: &str, hashes: &[String]) -> Result<String, String> {
     let (line, _) = read_token_hashes(list, application)?;
     let quoted = hashes.iter().map(|hash| format!("\"{hash}\"")).collect::<Vec<_>>().join(", ");

@@ -341,10 +341,7 @@ pub(in crate::cli) async fn join(
         members::JoinNetworkError::Refused(why) => Failure::Refused(why),
         members::JoinNetworkError::Members(error) => error.into(),
     })?;
-    // A peer before 0.3.0 may have put the label of a relayed link among the addresses.
-    let mut bootstrap = invitation.addresses.clone();
-    bootstrap.retain(|address| addresses::parse(address).is_ok());
-    peer.write(uri, &bootstrap, console)?;
+    peer.write(uri, &invitation.addresses, console)?;
     peer.record("network.joined", format!("joined the network {} as {}", uri.network(), uri.peer()), console);
     writeln!(console.out, "This machine is {} in the network {}.", uri.peer(), uri.network())?;
     peer.start(console)

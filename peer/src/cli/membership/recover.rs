@@ -40,7 +40,7 @@ pub(in crate::cli) struct RecoverArgs {
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     remove: Vec<String>,
     /// Accept the old transactions under this root certificate, although the recovery code does not confirm
-    /// the root; can be repeated. A backup that version 0.2.0 wrote needs this option
+    /// the root; can be repeated. A backup without a list of members needs this option
     #[arg(long, value_name = "FINGERPRINT", value_parser = parse_fingerprint)]
     trust_root: Vec<String>,
     /// Confirm the members, and set up this machine. Without this option, the command only lists the members
@@ -268,7 +268,7 @@ impl RecoveryPlan<'_> {
             let cause = if self.has_problems {
                 "perhaps because of the problems above"
             } else {
-                "because version 0.2.0 did not save one"
+                "because the version that wrote it saved none"
             };
             warnings.push(format!(
                 "the backup has no list of members, {cause}. It cannot tell whether the recovery code is right, or which machines were \
