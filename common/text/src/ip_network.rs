@@ -21,7 +21,14 @@ impl IpNetwork {
 
 /// As [`IpNetwork::from_str`], with the characters and brackets that people type.
 pub fn parse_network(text: &str) -> Result<IpNetwork, ValueError> {
-    plain_letters(text).trim().replacen('[', "", 1).replacen(']', "", 1).parse()
+    let plain = plain_letters(text);
+    let written = plain.trim();
+    match written.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
+        Some((address, length)) if length.is_empty() || length.starts_with('/') => {
+            [address, length].concat().parse()
+        }
+        _ => written.parse(),
+    }
 }
 
 /// Reads `192.0.2.7`, `10.0.0.0/8` or `2001:db8::/32`. An IPv4-mapped range becomes an IPv4 range.

@@ -64,7 +64,7 @@ fn proto(sequence: u64, message: Message) -> v1::Frame {
 
 /// The attacker's Hello, which claims a grid of one row.
 pub(crate) fn hello() -> v1::Frame {
-    proto(
+    let mut frame = proto(
         0,
         Message::Hello(Hello {
             version: 1,
@@ -83,7 +83,11 @@ pub(crate) fn hello() -> v1::Frame {
             is_too_old: false,
             is_hub: false,
         }),
-    )
+    );
+    if let Some(v1::frame::Body::Hello(hello)) = &mut frame.body {
+        hello.extensions.extend(sorcha_peer_wire::TRANSPORT_FRAMES);
+    }
+    frame
 }
 
 /// The reason for closing the link, if this frame is a Goodbye.

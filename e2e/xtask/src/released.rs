@@ -152,7 +152,9 @@ mod tests {
         let kept = tempfile::tempdir().unwrap();
         std::fs::write(kept.path().join("sorcha-peer.xz"), "").unwrap();
         assert!(!RELEASES[0].is_built(kept.path()));
-        std::fs::write(kept.path().join("sorcha-operator"), "").unwrap();
+        for program in ["sorcha-operator", "sorcha-bridge"] {
+            std::fs::write(kept.path().join(program), "").unwrap();
+        }
         assert!(RELEASES[0].is_built(kept.path()));
     }
 }

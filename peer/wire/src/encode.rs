@@ -1,6 +1,8 @@
 //! Converts the core's frames, transaction headers and peer records to protobuf, for sending, signing and
 //! storing. Cannot fail: the core keeps within the bounds that `decode` checks.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use prost::Message as _;
 use sorcha_peer_core::envelope::{Carried, Header, Record, SignedRecord};
@@ -177,6 +179,8 @@ fn body(message: &Message) -> Option<v1::frame::Body> {
                 .into_iter()
                 .chain(hello.offers.then_some(Extension::ChunkOffer as u32))
                 .chain(hello.traversal.then_some(Extension::Traversal as u32))
+                .collect::<BTreeSet<u32>>()
+                .into_iter()
                 .collect(),
             chosen: match &hello.holds {
                 OpenRegisters::Chosen(ids) => Some(v1::ChosenRegisters {

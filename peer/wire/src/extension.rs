@@ -1,8 +1,10 @@
 //! The frame types that a peer lists in `Hello.extensions`, by their protobuf field numbers in `Frame`. A
 //! peer sends an [`Extension`] only to a peer that has listed it.
 
-/// A peer whose Hello lacks one of these gets no link.
-pub(crate) const REQUIRED_FRAMES: [u32; 13] = [33, 34, 35, 36, 37, 40, 41, 42, 43, 44, 46, 47, 48];
+/// The core reads these frames. A peer whose Hello lacks one gets no link.
+pub(crate) const REQUIRED_FRAMES: [u32; 7] = [35, 36, 37, 40, 43, 44, 48];
+/// These are required too. The transport reads them, so it adds them to a Hello and checks them.
+pub const TRANSPORT_FRAMES: [u32; 6] = [33, 34, 41, 42, 46, 47];
 
 /// A frame that not every peer reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

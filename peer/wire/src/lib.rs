@@ -31,7 +31,7 @@ pub use encode::{
 };
 pub use erasures::{confirmations_from_proto, confirmations_to_proto};
 pub use error::FrameError;
-pub use extension::Extension;
+pub use extension::{Extension, TRANSPORT_FRAMES};
 pub use failover::{decode_replica, encode_replica, exchange_from_proto, exchange_to_proto};
 pub use packed_pushes::{BodyBytes, PACKED_BYTES_MAX, PackingBase, PushPacker, unpack_pushes};
 pub use push_group::{GROUP_BYTES_MAX, OpenGroup, split_group};

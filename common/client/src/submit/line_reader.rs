@@ -3,8 +3,7 @@
 
 use std::io::{self, BufRead as _, BufReader, Read};
 
-use encoding_rs::{Encoding, UTF_8};
-use encoding_rs_io::{DecodeReaderBytes, DecodeReaderBytesBuilder};
+use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
 use sorcha_text::TextError;
 
 /// Bytes read at a time. The first read decides the encoding and the line ends.
@@ -51,10 +50,39 @@ impl From<io::Error> for LineError {
     }
 }
 
+/// Gives a file in UTF-8. Invalid UTF-16 becomes invalid UTF-8, so that the error names its line.
+struct Transcoder<R> {
+    source: BufReader<R>,
+    /// `None`: the bytes pass unchanged.
+    decoder: Option<Decoder>,
+}
+
+impl<R: Read> Read for Transcoder<R> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        while let Some(decoder) = &mut self.decoder {
+            let input = self.source.fill_buf()?;
+            let is_last = input.is_empty();
+            let room = out.len() - 1;
+            let (result, read, written) =
+                decoder.decode_to_utf8_without_replacement(input, &mut out[..room], is_last);
+            self.source.consume(read);
+            if is_last {
+                self.decoder = None;
+            }
+            if matches!(result, DecoderResult::Malformed(..)) {
+                out[written] = 0xff;
+                return Ok(written + 1);
+            } else if written > 0 {
+                return Ok(written);
+            }
+        }
+        self.source.read(out)
+    }
+}
+
 /// Reads the lines that are not blank, each with its number in the file.
 pub(super) struct LineReader<R> {
-    /// In UTF-8. Invalid UTF-8 passes unchanged, and invalid UTF-16 becomes `U+FFFD`.
-    source: BufReader<DecodeReaderBytes<BufReader<R>, Vec<u8>>>,
+    source: BufReader<Transcoder<R>>,
     is_utf16: bool,
     /// A line feed, or a carriage return in a file that has no line feeds, as Excel for Mac writes it.
     line_end: u8,
@@ -66,13 +94,15 @@ impl<R: Read> LineReader<R> {
     pub(super) fn new(source: R) -> Result<Self, LineError> {
         let mut source = BufReader::with_capacity(READ_BYTES, source);
         let start = source.fill_buf()?;
-        let is_utf16 = Encoding::for_bom(start).is_some_and(|(encoding, _)| encoding != UTF_8);
+        let utf16 =
+            Encoding::for_bom(start).map(|(encoding, _)| encoding).filter(|encoding| *encoding != UTF_8);
+        let is_utf16 = utf16.is_some();
         let (text, ..) = UTF_8.decode(start);
         // A line feed may follow the last carriage return in the next read.
         let is_undecided = start.len() == READ_BYTES && text.ends_with('\r');
         let line_end =
             if text.contains('\r') && !text.contains('\n') && !is_undecided { b'\r' } else { b'\n' };
-        let decoded = DecodeReaderBytesBuilder::new().utf8_passthru(true).build(source);
+        let decoded = Transcoder { source, decoder: utf16.map(Encoding::new_decoder) };
         Ok(Self { source: BufReader::with_capacity(READ_BYTES, decoded), is_utf16, line_end, number: 0 })
     }
 
@@ -81,7 +111,7 @@ impl<R: Read> LineReader<R> {
         while !self.source.fill_buf()?.is_empty() {
             self.number += 1;
             let mut line = self.read_line()?;
-            if self.is_utf16 && (line.contains(char::REPLACEMENT_CHARACTER) || is_appended_utf8(&line)) {
+            if self.is_utf16 && is_appended_utf8(&line) {
                 return Err(LineError::BrokenUtf16 { line: self.number });
             }
             line.truncate(line.trim_end_matches(['\r', '\n', END_OF_FILE]).len());
@@ -112,6 +142,9 @@ impl<R: Read> LineReader<R> {
             }
         }
         String::from_utf8(bytes).map_err(|error| {
+            if self.is_utf16 {
+                return LineError::BrokenUtf16 { line };
+            }
             let byte = error.as_bytes()[error.utf8_error().valid_up_to()];
             LineError::Encoding(TextError::OtherEncoding { line: line as usize, byte })
         })

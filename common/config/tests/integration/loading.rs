@@ -379,7 +379,7 @@ fn a_wrong_value_is_refused_with_its_key_its_text_and_the_way_out() {
     check("links: { rungs: [udp] }", "'udp' is not one of stream, exchange, rest");
     check("links: { rungs: 5 }", "this must be a list of words");
     check("proxy: { url: 'ftp://p:1' }", "write http://host:port");
-    check("proxy: { except: [10.0.0.0/99] }", "'10.0.0.0/99' is not an address or a network");
+    check("proxy: { except: [10.0.0.0/99] }", "'10.0.0.0/99' is not an IP address or range");
     check("proxy: { except: [7] }", "7 is a whole number, but this must be text: put it in quotes");
     check("proxy: { credentialsDirectory: '' }", "'' is not a path");
     check("links: { climbAfter: 500ms }", "'500ms' is out of range; write 1s to 1h");

@@ -241,9 +241,17 @@ fn networks_are_addresses_with_a_length() {
     ] {
         assert_eq!(parse_network(text), format!("{address}/{length}").parse(), "{text}");
     }
-    for text in
-        ["", "10.0.0.0/33", "::/129", "10.0.0.0/", "10.0.0.0/+8", "10/8", "192.0.2.300", "example.org"]
-    {
+    for text in [
+        "",
+        "10.0.0.0/33",
+        "::/129",
+        "10.0.0.0/",
+        "10.0.0.0/+8",
+        "10/8",
+        "[::1]:80",
+        "192.0.2.300",
+        "example.org",
+    ] {
         let error = parse_network(text).expect_err(text).to_string();
         assert!(error.ends_with("write it as 192.0.2.7, 10.0.0.0/8 or 2001:db8::/32"), "{error}");
     }

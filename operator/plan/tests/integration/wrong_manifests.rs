@@ -88,7 +88,7 @@ fn numbers_outside_their_range_are_refused() {
     );
     check(
         "proxy: {url: 'http://p', except: [10.0.0.0/99]}",
-        "spec.proxy.except: '10.0.0.0/99' is not an address or a network: write it as 192.0.2.7, 10.0.0.0/8 or \
+        "spec.proxy.except: '10.0.0.0/99' is not an IP address or range: write it as 192.0.2.7, 10.0.0.0/8 or \
          2001:db8::/32",
     );
     check("links: {compression: zstd}", "line 4: spec.links.compression: 'zstd' is not one of lz4, none.");

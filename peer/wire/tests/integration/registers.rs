@@ -120,7 +120,7 @@ fn id_and_name_in_a_private_header_are_checked() {
 #[test]
 fn a_hello_that_lacks_a_required_frame_is_too_old() {
     let current = hello(OpenRegisters::All);
-    for lacking in [33, 34, 35, 36, 37, 40, 41, 42, 43, 44, 46, 47, 48] {
+    for lacking in [35, 36, 37, 40, 43, 44, 48] {
         let mut proto = hello_on_the_wire(OpenRegisters::All);
         proto.extensions.retain(|number| *number != lacking);
         assert_eq!(

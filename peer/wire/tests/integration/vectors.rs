@@ -38,9 +38,6 @@ const LINE: &[u8] = br#"{"from":"alice","to":"bob","amount":17}"#;
 const SHORT_BYTES: usize = 4000;
 const LONG_BYTES: usize = 3 * CHUNK_BYTES + 100;
 
-/// The frames that every Hello lists.
-const REQUIRED: [u32; 13] = [33, 34, 35, 36, 37, 40, 41, 42, 43, 44, 46, 47, 48];
-
 fn repeated(pattern: &[u8], bytes: usize) -> Bytes {
     pattern.iter().copied().cycle().take(bytes).collect()
 }
@@ -183,17 +180,17 @@ fn frames() -> Vec<(&'static str, Value, Frame)> {
     let messages = [
         (
             "hello",
-            json!({"rows": 8, "codings": [], "references": false, "extensions": REQUIRED}),
+            json!({"rows": 8, "codings": [], "references": false, "extensions": [35, 36, 37, 40, 43, 44, 48]}),
             Message::Hello(hello(Codings::NONE, false)),
         ),
         (
             "hello_codings",
-            json!({"rows": 8, "codings": ["LZ4_BLOCK"], "references": false, "extensions": REQUIRED}),
+            json!({"rows": 8, "codings": ["LZ4_BLOCK"], "references": false, "extensions": [35, 36, 37, 40, 43, 44, 48]}),
             Message::Hello(hello(Codings::ALL, false)),
         ),
         (
             "hello_references",
-            json!({"rows": 8, "codings": ["LZ4_BLOCK"], "references": true, "extensions": REQUIRED}),
+            json!({"rows": 8, "codings": ["LZ4_BLOCK"], "references": true, "extensions": [35, 36, 37, 40, 43, 44, 48]}),
             Message::Hello(hello(Codings::ALL, true)),
         ),
         ("ack", json!({"ack": 12, "acknowledges": [9, 11, 12]}), Message::Ack),
@@ -310,7 +307,7 @@ fn frames() -> Vec<(&'static str, Value, Frame)> {
         ),
         (
             "hello_offers",
-            json!({"rows": 8, "codings": [], "references": false, "extensions": ([&REQUIRED[..], &[39]].concat())}),
+            json!({"rows": 8, "codings": [], "references": false, "extensions": [35, 36, 37, 39, 40, 43, 44, 48]}),
             Message::Hello(Hello { offers: true, ..hello(Codings::NONE, false) }),
         ),
         (
@@ -333,7 +330,7 @@ fn frames() -> Vec<(&'static str, Value, Frame)> {
         ),
         (
             "hello_hub",
-            json!({"rows": 8, "codings": [], "references": false, "extensions": REQUIRED, "is_hub": true}),
+            json!({"rows": 8, "codings": [], "references": false, "extensions": [35, 36, 37, 40, 43, 44, 48], "is_hub": true}),
             Message::Hello(Hello { is_hub: true, ..hello(Codings::NONE, false) }),
         ),
         (

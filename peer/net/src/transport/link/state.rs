@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use sorcha_peer_core::event::SendPriority;
 use sorcha_peer_core::message::{Frame, Message};
-use sorcha_peer_wire::{BodyBytes, Extension};
+use sorcha_peer_wire::{BodyBytes, Extension, TRANSPORT_FRAMES};
 use sorcha_proto::v1;
 use sorcha_proto::v1::frame::Body;
 use tokio::sync::Notify;
@@ -134,10 +134,9 @@ impl Link {
             self.queue.push_transaction(class, frame)
         } else {
             let mut frame = sorcha_peer_wire::frame_to_proto(frame);
-            if let Some(Body::Hello(hello)) = &mut frame.body
-                && self.relay.is_direct()
-            {
-                hello.extensions.push(Extension::Relay as u32);
+            if let Some(Body::Hello(hello)) = &mut frame.body {
+                hello.extensions.extend(TRANSPORT_FRAMES);
+                hello.extensions.extend(self.relay.is_direct().then_some(Extension::Relay as u32));
             }
             let bytes = frame.encoded_len();
             self.queue.push(class, frame, bytes).map(|()| bytes)

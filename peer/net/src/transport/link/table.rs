@@ -17,7 +17,9 @@ use sorcha_peer_core::event::{LinkOrigin, LinkUp};
 use sorcha_peer_core::message::{Frame, Message};
 use sorcha_peer_core::path::LinkPath;
 use sorcha_peer_core::types::{Address, LinkId, PeerId};
-use sorcha_peer_wire::{BodyBytes, FrameError, PackingBase, frame_from_proto, split_group, unpack_pushes};
+use sorcha_peer_wire::{
+    BodyBytes, FrameError, PackingBase, TRANSPORT_FRAMES, frame_from_proto, split_group, unpack_pushes,
+};
 use sorcha_proto::v1;
 use sorcha_proto::v1::frame::Body;
 use sorcha_proto::v1::relay::Step;
@@ -304,13 +306,16 @@ impl LinkTable {
                 }
                 Err(error) => self.send_to_driver(id, Err(error), bytes, costs).await,
             },
-            _ => {
-                let frame = self.decode(frame);
-                if let Ok(Frame { message: Message::Hello(hello), .. }) = &frame {
+            Some(Body::Hello(ref hello)) => {
+                let lacks_frames = TRANSPORT_FRAMES.iter().any(|number| !hello.extensions.contains(number));
+                let mut frame = self.decode(frame);
+                if let Ok(Frame { message: Message::Hello(hello), .. }) = &mut frame {
+                    hello.is_too_old |= lacks_frames;
                     *base = PackingBase::new(hello);
                 }
                 self.send_to_driver(id, frame, bytes, costs).await
             }
+            _ => self.send_to_driver(id, self.decode(frame), bytes, costs).await,
         }
     }
 

@@ -142,7 +142,11 @@ impl MockLink {
             hello.extensions.extend(extensions);
         }
         outgoing.send(frame).await.unwrap();
-        assert!(matches!(peer.next().await, Input::Frame { .. }));
+        let Input::Frame { frame, .. } = peer.next().await else { panic!("no frame") };
+        assert!(
+            matches!(frame.message, Message::Hello(hello) if hello.is_too_old),
+            "it lacks the transport's frames"
+        );
         peer.transport.send(id, SendPriority::Control, &hello());
         let first = incoming.message().await.unwrap().unwrap().body;
         assert!(matches!(first, Some(Body::Hello(hello)) if hello.extensions.contains(&38)));
