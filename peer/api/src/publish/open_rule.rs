@@ -121,6 +121,13 @@ async fn judge_name(
     // One slip anywhere must not make every later one a publication. A machine that may not know its private
     // registers cannot recognise a slip, so it continues only what its predecessor has published.
     let exists = match objection {
+        // The register without a name never comes to exist, so each absence of a member would stop its
+        // writers.
+        Some(Objection::Uninformed(Inheritance::FromPeers))
+            if label.is_empty() && !context.has_private_registers =>
+        {
+            true
+        }
         Some(Objection::Uninformed(_)) => find_in_store(context, label, Publisher::ThisPeer).await?,
         _ if label.is_empty() || resembles_private_name(context, label) => false,
         _ => find_in_store(context, label, Publisher::Any).await?,
