@@ -24,16 +24,16 @@ const CHANGE_PERCENT_MAX: f64 = 10.0;
 /// The example's functions: the one whose count is dropped, and those whose counts are compared.
 const SET_UP: &str = "link_peers";
 const STEPS: [&str; 3] = ["submit", "relay", "deliver"];
-/// The types and methods of the core that are counted, with all that they call. None may call another of
+/// The types and methods that are counted, with all that they call. None may call another of
 /// them, because callgrind would stop counting during that call.
 const ENTRY_POINTS: [(&str, &str); 7] = [
-    ("peer::Peer", "handle"),
-    ("peer::Peer", "poll_output"),
-    ("peer::Peer", "poll_deadline"),
-    ("delivery::feed::Feed", "next_step"),
-    ("delivery::feed::Feed", "accept"),
-    ("delivery::progress::Progress", "add_delivered"),
-    ("delivery::progress::Progress", "acknowledge"),
+    ("sorcha_peer_core::peer::Peer", "handle"),
+    ("sorcha_peer_core::peer::Peer", "poll_output"),
+    ("sorcha_peer_core::peer::Peer", "poll_deadline"),
+    ("sorcha_peer_cursors::delivery::feed::Feed", "next_step"),
+    ("sorcha_peer_cursors::delivery::feed::Feed", "accept"),
+    ("sorcha_peer_cursors::delivery::progress::Progress", "add_delivered"),
+    ("sorcha_peer_cursors::delivery::progress::Progress", "acknowledge"),
 ];
 
 /// Instructions per transaction, by step.
@@ -96,7 +96,7 @@ fn count(workspace: &Workspace) -> Result<Counts> {
 
 /// Callgrind's patterns for a method, without and with type arguments.
 fn spell((owner, method): (&str, &str)) -> [String; 2] {
-    ["", "::<*>"].map(|arguments| format!("<sorcha_peer_core::{owner}>::{method}{arguments}"))
+    ["", "::<*>"].map(|arguments| format!("<{owner}>::{method}{arguments}"))
 }
 
 fn dump_after(function: &str) -> String {
