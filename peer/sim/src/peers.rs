@@ -2,7 +2,7 @@
 //! its disk, its clocks, its uplink, and the faults that a scenario has given it. `World` keeps a `Machine`
 //! for each peer.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -21,6 +21,7 @@ use crate::clique::Clique;
 use crate::cursor_host::{CursorHost, CursorStorage};
 use crate::disk::Disk;
 use crate::injected_fault::InjectedFault;
+use crate::network::Item;
 use crate::network::egress::Egress;
 use crate::network::line::Line;
 use crate::probe::Journal;
@@ -154,8 +155,8 @@ pub struct Machine {
     pub line: Option<Line>,
     /// Its uplink.
     pub egress: Egress,
-    /// Its downlink is busy until then.
-    pub downloading_until: Micros,
+    /// What waits for its downlink, with the link end that sent it. The first item is being downloaded.
+    pub downloads: VecDeque<(LinkId, Item)>,
     /// The verifying thread is busy until then.
     pub verifying_until: Micros,
     /// The time of the last wake-up, and how often the peer was woken at that same time.

@@ -15,13 +15,26 @@ use super::{
 use crate::ledger::Kind;
 use crate::network::{Item, opposite};
 use crate::peers::{Moment, Power};
+use crate::queue::Micros;
 use crate::trace::Mark;
 
 /// The next item sent from this link end has reached the receiver's downlink, which passes items in the order
 /// of their arrival.
 pub(super) fn arrive(state: &mut State, sent_at: LinkId) {
     let Some(item) = state.network.arrive(sent_at) else { return };
-    let bytes = match &item {
+    if find_download_time(state, sent_at, &item).is_none() {
+        return receive(state, sent_at, item);
+    }
+    let receiver = state.network.other(sent_at);
+    state.machines[receiver].downloads.push_back((sent_at, item));
+    if state.machines[receiver].downloads.len() == 1 {
+        begin_download(state, receiver);
+    }
+}
+
+/// How long an item occupies the receiver's downlink at its present rate; `None` if the rate is unlimited.
+fn find_download_time(state: &State, sent_at: LinkId, item: &Item) -> Option<Micros> {
+    let bytes = match item {
         Item::Frame(_, bytes) => u64::from(*bytes),
         Item::KeeperMessage(frame) => frame.len() as u64,
         _ => 0,
@@ -30,16 +43,26 @@ pub(super) fn arrive(state: &mut State, sent_at: LinkId) {
     let is_local = || state.network.lans.are_neighbours(receiver, state.network.other(opposite(sent_at)));
     let line = state.machines[receiver].line.filter(|_| !is_local());
     let download_bps = line.map_or(state.network.conditions.download_bps, |line| line.down_bps);
-    let Some(takes) = (bytes * 8 * 1_000_000).checked_div(download_bps) else {
-        return receive(state, sent_at, item);
-    };
-    let busy_until = &mut state.machines[receiver].downloading_until;
-    *busy_until = state.now.max(*busy_until) + takes;
-    state.queue.push(*busy_until, Happening::Downloaded(sent_at, Box::new(item)));
+    (bytes * 8 * 1_000_000).checked_div(download_bps)
+}
+
+/// Items are timed one by one, so that a queue drains quickly once its line has recovered.
+fn begin_download(state: &mut State, receiver: usize) {
+    if let Some((sent_at, item)) = state.machines[receiver].downloads.front() {
+        let takes = find_download_time(state, *sent_at, item).unwrap_or(0);
+        state.queue.push(state.now + takes, Happening::Downloaded(receiver));
+    }
+}
+
+/// Delivers the item that has passed a machine's downlink.
+pub(super) fn finish_download(state: &mut State, receiver: usize) {
+    let (sent_at, item) = state.machines[receiver].downloads.pop_front().expect("a download has begun");
+    begin_download(state, receiver);
+    receive(state, sent_at, item);
 }
 
 /// Delivers an item that was sent from this link end to the other end.
-pub(super) fn receive(state: &mut State, sent_at: LinkId, item: Item) {
+fn receive(state: &mut State, sent_at: LinkId, item: Item) {
     let link = opposite(sent_at);
     let sender = state.network.other(link);
     let peer = state.network.other(sent_at);

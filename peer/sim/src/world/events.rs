@@ -10,7 +10,6 @@ use sorcha_peer_core::types::{Address, LinkId, OpId, PeerId, TxId};
 use sorcha_peer_cursors::ledger::LedgerInput;
 
 use crate::cursor_host::ClientId;
-use crate::network::Item;
 use crate::network::egress::{Departure, Urgency};
 
 /// An event in the queue.
@@ -18,8 +17,8 @@ use crate::network::egress::{Departure, Urgency};
 pub(super) enum Happening {
     /// What was sent at this end arrives at the other.
     Arrive(LinkId),
-    /// What was sent at this end has passed the receiver's downlink.
-    Downloaded(LinkId, Box<Item>),
+    /// The first item that waits for this machine's downlink has passed it.
+    Downloaded(usize),
     /// The relayed link with this end has lost one of the links that carry it.
     RelayLost(LinkId),
     /// A peer's deadline may be due.

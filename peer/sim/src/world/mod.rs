@@ -553,7 +553,7 @@ impl World {
     fn process(&mut self, happening: Happening) {
         let (peer, event) = match happening {
             Happening::Arrive(end) => return arrivals::arrive(&mut self.state, end),
-            Happening::Downloaded(end, item) => return arrivals::receive(&mut self.state, end, *item),
+            Happening::Downloaded(peer) => return arrivals::finish_download(&mut self.state, peer),
             Happening::RelayLost(end) => return arrivals::lose_relay(&mut self.state, end),
             Happening::Wake { peer } => return driver::wake(&mut self.state, peer),
             Happening::StrayMessage { from, to, frame } => {
