@@ -33,8 +33,12 @@ pub(super) struct IdentityRecord {
     pub(super) filtered: BTreeSet<usize>,
     /// Before the earliest transaction of the keeper at which a client has created or moved the cursor.
     pub(super) before_earliest: BTreeSet<usize>,
-    /// Removed at a keeper before the cursor started there, but stored there again, for example after their
-    /// origin had republished them. The cursor may pass the removed copies, and still owes the transactions.
+    /// Already expired when a client created or moved the cursor, but held by that keeper because their
+    /// origin had republished them.
+    pub(super) republished: BTreeSet<usize>,
+    /// Expired before the cursor's start and removed at a keeper, but stored again after their origin had
+    /// republished them or a restore had brought them back. The cursor may pass the removed copies, and owes
+    /// the transactions for as long as its server holds them.
     pub(super) returned: BTreeSet<usize>,
     pub(super) acknowledged: BTreeMap<usize, Confirmation>,
     /// When each claim was first stored.

@@ -553,6 +553,7 @@ impl CursorChecker {
             });
             cursor.last_registers.contains(&header.register)
                 && !stays_listed
+                && (store.holds(&id) || !account.identities[&tenure.identity].returned.contains(index))
                 && !self.catalog.erased.contains(index)
                 && !account.is_closed(tenure.identity, *index, &header.register, is_usable)
         };

@@ -77,18 +77,28 @@ impl ProgressCheck<'_> {
                 None => header.published <= expired && is_below_all,
             }
         };
+        let is_republished = |index: &usize| {
+            let header = self.catalog.header(*index);
+            store.find(&self.catalog.id(*index)).is_some_and(|held| held.again().is_some())
+                && kept_from.get(&header.private).is_some_and(|from| header.published < *from)
+        };
         *self.account.creations.entry(identity.life).or_default() += 1;
         let record = self.account.record(identity);
+        record.republished.extend((0..self.catalog.next_index()).filter(is_republished));
         record.before_earliest.extend((0..self.catalog.next_index()).filter(is_early));
         self.note_returned(identity);
     }
 
-    /// Records the transactions that retention has removed at this keeper, and that it has stored again.
+    /// Records the transactions that retention has removed at this keeper, and that have come back: to this
+    /// keeper, or to the one that has created the cursor.
     fn note_returned(&mut self, identity: CursorIdentity) {
         let store = &self.keeper.disk.store;
         let removed = store.log.removed_within((1, store.log.head()));
-        let returned = self.catalog.indices(removed.filter(|entry| store.holds(&entry.id())));
-        self.account.record(identity).returned.extend(returned);
+        let record = self.account.record(identity);
+        let has_returned =
+            |index: &usize| record.republished.contains(index) || store.holds(&self.catalog.id(*index));
+        let returned: Vec<usize> = self.catalog.indices(removed).into_iter().filter(has_returned).collect();
+        record.returned.extend(returned);
     }
 
     /// Compares the keeper's disk with its state `before` the last commit. Returns what the cursor has passed
