@@ -334,7 +334,7 @@ impl Peer {
             Timer::MembershipGossip => membership.gossip.send_batch(&membership.directory, links, ctx),
             Timer::Exchange => membership.exchange_records(sync.catch_up.is_caught_up, links, ctx),
             Timer::Acks => links.send_acks(ctx.now.time, ctx),
-            Timer::Resend => dissemination.resend(&mut membership.network(links, ctx)),
+            Timer::Unacknowledged => dissemination.handle_overdue(&mut membership.network(links, ctx)),
             Timer::Announce => dissemination.send_announcements(links, ctx),
             Timer::Fetch => dissemination.fetch(links, ctx),
             Timer::Bodies => dissemination.request_chunks(links, ctx),

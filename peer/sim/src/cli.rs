@@ -318,7 +318,7 @@ mod tests {
     fn a_bad_value_is_refused_with_flag_value_and_range() {
         for (flag, value, range) in [
             ("--peers", "1", "2..=20000"),
-            ("--drop", "1.5", "from 0 to 0.9"),
+            ("--dead", "1.5", "from 0 to 0.9"),
             ("--delay-ms", "NaN", "from 0.1 to 10000"),
             ("--sigma", "wide", "from 0 to 3"),
             ("--output", "xml", "table, json, yaml"),

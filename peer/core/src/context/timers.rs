@@ -21,8 +21,8 @@ pub(crate) enum Timer {
     Exchange,
     /// Sends the acknowledgements that are due.
     Acks,
-    /// Retries unacknowledged pushes, and continues bulk transfers.
-    Resend,
+    /// Replaces heads that stay silent, and continues bulk transfers.
+    Unacknowledged,
     /// Sends the ids of newly stored transactions to other peers.
     Announce,
     /// Requests transactions that are known to be missing.
@@ -81,7 +81,7 @@ impl Timer {
             Self::Liveness => Wake::Liveness,
             Self::MembershipGossip | Self::Exchange => Wake::PeerExchange,
             Self::Acks
-            | Self::Resend
+            | Self::Unacknowledged
             | Self::Announce
             | Self::Fetch
             | Self::Bodies

@@ -441,10 +441,10 @@ impl Dissemination {
 
     // Timers.
 
-    /// On `Timer::Resend`: retries unacknowledged pushes, and continues bulk transfers.
-    pub(crate) fn resend(&mut self, net: &mut Network<'_>) {
+    /// On `Timer::Unacknowledged`: replaces silent heads, and continues bulk transfers.
+    pub(crate) fn handle_overdue(&mut self, net: &mut Network<'_>) {
         let (tables, sender, _) = &mut self.split();
-        for (hub, push) in sender.resend(tables, net) {
+        for (hub, push) in sender.handle_overdue(tables, net) {
             self.announcer.announce_past_hub(&push.envelope, hub, net);
         }
     }

@@ -29,7 +29,7 @@ use self::acks::Acks;
 pub(crate) use self::capabilities::Capabilities;
 use self::downloads::LinkDownloads;
 use self::hubs::LinkHubs;
-pub(crate) use self::in_flight::{Acknowledged, SENDS_MAX, SentFrame};
+pub(crate) use self::in_flight::{Acknowledged, SentFrame};
 use self::in_flight::{InFlight, Overdue, WATCHED_MAX};
 use self::liveness::Liveness;
 pub(super) use self::liveness::{CHECKS_PER_INTERVAL, LivenessVerdict};

@@ -295,7 +295,7 @@ impl Links {
         self.send(link, SendPriority::Bulk, message, ctx);
         if let Some(session) = self.get_mut(link).filter(|_| ids >= LIST_IDS_MIN) {
             let frame = SentFrame { bytes: (ids * size_of::<TxId>()) as u32, ..SentFrame::default() };
-            ctx.wake_at(Timer::Resend, session.watch(frame, ctx.now.time));
+            ctx.wake_at(Timer::Unacknowledged, session.watch(frame, ctx.now.time));
         }
     }
 
@@ -362,7 +362,7 @@ impl Links {
         if session.timeouts.note_pong(sent, now.since(sent) > idle_rtt + QUEUE_DELAY_TARGET, now) {
             // A timeout was waiting for this pong. It may belong to any of these timers, so all of them
             // check.
-            for timer in [Timer::Resend, Timer::Bodies, Timer::SyncRound] {
+            for timer in [Timer::Unacknowledged, Timer::Bodies, Timer::SyncRound] {
                 ctx.wake_in(timer, ANSWER_AFTER_PONG);
             }
         }

@@ -1,5 +1,5 @@
-//! Two kinds of loss on the simulated network: an overloaded sender sheds (drops) a whole frame, or TCP loses
-//! a segment and retransmits it, so that the frame arrives late.
+//! Two kinds of loss on the simulated network: an overloaded receiver sheds (discards) a whole frame, or TCP
+//! loses a segment and retransmits it, so that the frame arrives late.
 
 use sorcha_peer_core::message::Message;
 
@@ -13,8 +13,7 @@ pub(super) const RTO_MIN: Micros = 200_000;
 /// After this many retransmissions a segment is assumed to arrive.
 const RETRANSMISSIONS_MAX: u64 = 8;
 
-/// Whether an overloaded sender may shed this frame. Handshake, goodbye and heartbeat frames are never shed:
-/// their queue is the shortest, and a real transport would close the link instead.
+/// Whether this frame may be shed. A receiver always handles handshake, goodbye and heartbeat frames.
 pub fn may_be_shed(message: &Message) -> bool {
     !matches!(
         message,

@@ -41,7 +41,8 @@ pub struct Conditions {
     pub geography: Geography,
     /// If set, every frame takes exactly this long, whatever `delay` and `geography` say.
     pub exact_delay: Option<Micros>,
-    /// Share of frames that are shed.
+    /// Share of frames that are shed. Only `soak` sets it, to check that the peers converge although
+    /// receivers discard frames. No scenario measures speed with it, because an open link loses no frame.
     pub drop: f64,
     /// Share of the messages between keepers of cursors that are lost. As many are repeated, and as many are
     /// late.

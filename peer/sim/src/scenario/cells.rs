@@ -160,7 +160,6 @@ impl MatrixFile {
         within("repairRounds", f64::from(self.repair_rounds), 0.0, 1_000.0)?;
         within("members", self.members as f64, 0.0, MEMBERS_MAX as f64)?;
         let faults = &self.faults;
-        within("faults.drop", faults.drop, 0.0, 0.9)?;
         within("faults.tcpLoss", faults.tcp_loss, 0.0, 0.9)?;
         within("faults.dead", faults.dead, 0.0, 0.9)?;
         within("faults.nat", faults.nat, 0.0, 0.9)?;
@@ -251,7 +250,7 @@ mod tests {
     use super::files::parse;
     use super::*;
 
-    const GOOD: &str = "name: x\npeers: [10, 100]\ndelayMs: [20, 60]\nfaults: { drop: 0.2 }\n\
+    const GOOD: &str = "name: x\npeers: [10, 100]\ndelayMs: [20, 60]\nfaults: { dead: 0.2 }\n\
                         bars:\n- { copies: 2.2 }\n- { peers: [100], delayMs: [60], p95Ms: 325 }\n";
 
     #[test]
@@ -267,12 +266,12 @@ mod tests {
     fn a_bad_file_is_refused_with_a_fix() {
         for (from, to, expected_text) in [
             ("delayMs: [20, 60]", "delaysMs: [20]", "did you mean delayMs?"),
-            ("drop: 0.2", "dorp: 0.2", "did you mean drop?"),
+            ("dead: 0.2", "daed: 0.2", "did you mean dead?"),
             ("copies: 2.2", "copys: 2.2", "did you mean copies?"),
-            ("drop: 0.2", "drop: 20", "faults.drop: 20 is not within 0 to 0.9"),
+            ("dead: 0.2", "dead: 20", "faults.dead: 20 is not within 0 to 0.9"),
             ("peers: [100], ", "peers: [1000], ", "1000 is not listed in peers"),
-            ("drop: 0.2", "views: 0.1, newcomers: 0.1", "no peer can join"),
-            ("faults: { drop: 0.2 }", "warmStart: true\nfaults: { views: 0.1 }", "remove faults.views"),
+            ("dead: 0.2", "views: 0.1, newcomers: 0.1", "no peer can join"),
+            ("faults: { dead: 0.2 }", "warmStart: true\nfaults: { views: 0.1 }", "remove faults.views"),
             ("peers: [10, 100]", "peers: []", "need one value each"),
         ] {
             let text = GOOD.replace(from, to);

@@ -82,7 +82,7 @@ fn transactions_in_a_grid() {
         delay_ms: 60.0,
         sigma: 0.5,
         geography: Geography::default(),
-        faults: Faults { drop: 0.05, ..faults },
+        faults: Faults { tcp_loss: 0.05, ..faults },
         bandwidth_bps: 0,
         download_bps: 0,
         slow_start: false,

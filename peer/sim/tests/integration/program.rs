@@ -19,8 +19,7 @@ fn help_names_every_flag_and_exits_0() {
     let output = sim(&["reach", "--help"]);
     let text = String::from_utf8_lossy(&output.stdout);
     assert_eq!(output.status.code(), Some(0));
-    for flag in ["--peers", "--transactions", "--drop", "--dead", "--nat", "--tcp-loss", "--seed", "--output"]
-    {
+    for flag in ["--peers", "--transactions", "--dead", "--nat", "--tcp-loss", "--seed", "--output"] {
         assert!(text.contains(flag), "{flag} is missing in:\n{text}");
     }
 }

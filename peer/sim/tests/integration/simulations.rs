@@ -81,7 +81,7 @@ fn one_seed_gives_one_trace_under_faults() {
     let run = || {
         let mut scenario = reach(40);
         scenario.faults = Faults {
-            drop: 0.1,
+            tcp_loss: 0.1,
             nat: 0.2,
             withholding: 0.1,
             churn_per_minute: 3.0,
@@ -182,16 +182,6 @@ fn a_cold_start_finds_every_peer() {
     let mut scenario = reach(12);
     scenario.cold = true;
     holds_everything(&scenario.run());
-}
-
-#[test]
-fn dropped_frames_are_repaired() {
-    let mut scenario = reach(30);
-    scenario.faults.drop = 0.2;
-    // Frames of reconciliation are dropped too.
-    scenario.repair_rounds = 6;
-    let report = scenario.run();
-    assert_eq!((report.accepted, report.incomplete), (5, 0), "{report:?}");
 }
 
 #[test]

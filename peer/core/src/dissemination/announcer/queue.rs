@@ -21,9 +21,8 @@ use crate::view::Size;
 /// How long an id normally waits for further ids that can share its frame. Guess, well below a WAN's delay.
 pub(super) const BATCH_DELAY: Duration = Duration::from_millis(5);
 /// The batching delay in a network too small for a grid, while few pushes are missed. Announcements are less
-/// urgent there: the origin pushes to every peer and retries until acknowledged, so they are needed only if
-/// the origin has died or lacks a link. Also used on shortcuts, and in private registers with few members.
-/// Guess.
+/// urgent there: the origin pushes to every peer, so they are needed only if the origin has died or lacks
+/// a link. Also used on shortcuts, and in private registers with few members. Guess.
 pub(super) const BATCH_DELAY_DIRECT: Duration = Duration::from_millis(25);
 /// If this many ids wait for one link, the usual batch is sent early, together with a push. That saves a
 /// socket write and a wake-up of the receiver. Guess: the ids then outweigh the frame's header.

@@ -1,5 +1,4 @@
-//! Sends pushes. A push that is not acknowledged is sent again on `Timer::Resend`, up to `SENDS_MAX` times,
-//! in four cases: without a grid, between sites, between a hub and its client, and for a private register.
+//! Sends pushes, and asks another head to relay a push if the first head does not acknowledge it.
 //!
 //! `targets.rs` chooses the links along the grid. A transaction of a private register goes from its origin to
 //! each linked member in its own site instead, and to one member in each other site, which relays it there. A
@@ -50,7 +49,7 @@ use crate::links::Session;
 use crate::links::backlog_queue::DeferredPush;
 use crate::links::budget::Lane;
 use crate::links::hubs::is_served_by;
-use crate::links::session::{AckTiming, LinkPhase, SENDS_MAX, SentFrame};
+use crate::links::session::{AckTiming, SentFrame};
 use crate::membership::Network;
 use crate::message::{ChunkDelivery, GoodbyeReason, Message, Push};
 use crate::types::bounds::PUSH_BODY_BYTES_MAX;
@@ -226,7 +225,7 @@ impl Sender {
         // The chunks of a body that a swarm spreads may follow without a request. `chunks_follow` is set for
         // pushed and for offered chunks alike: `chunk_delivery` tells them apart by the number of chunks.
         let is_offered = self.seeder.is_seeding(&id) || tables.bodies.has_swarm(&id);
-        // Links with the same route share the copy that is kept for retries.
+        // Links with the same route share the copy that their sessions keep.
         let mut push = Arc::new(Push { body, chunks_follow: pushes_chunks || is_offered, ..push });
         // In sparse mode, which this peer uses while it sees no loss, a small transaction is relayed within
         // the site without asking for acknowledgements.
@@ -244,7 +243,7 @@ impl Sender {
                 relay_unnumbered(link, Push::clone(&push), reference.as_ref(), net);
                 continue;
             }
-            send_push(link, Arc::clone(&push), reference.as_ref(), 1, net);
+            send_push(link, Arc::clone(&push), reference.as_ref(), Attempt::First, net);
             if pushes_chunks {
                 // The chunks belong to a push, so they are sent before bulk data.
                 self.server.serve_chunks(
@@ -259,9 +258,9 @@ impl Sender {
         }
     }
 
-    /// Retries pushes that were not acknowledged in time, and continues bulk transfers. Returns the pushes
-    /// that a hub was to spread and has not acknowledged, each with the link to that hub.
-    pub(crate) fn resend(
+    /// Replaces the heads that have not acknowledged a push in time, and continues bulk transfers. Returns the
+    /// pushes that a hub was to spread and has not acknowledged, each with the link to that hub.
+    pub(crate) fn handle_overdue(
         &mut self,
         tables: &mut Tables<'_>,
         net: &mut Network<'_>,
@@ -269,12 +268,11 @@ impl Sender {
         let mut unspread = Vec::new();
         for link in net.links.ids() {
             let Some(session) = net.links.get_mut(link) else { continue };
-            let is_ready = session.phase == LinkPhase::Ready;
             let overdue = session.overdue(net.ctx.now.time);
-            net.ctx.wake_at(Timer::Resend, overdue.next);
+            net.ctx.wake_at(Timer::Unacknowledged, overdue.next);
             if overdue.needs_ping {
                 let again_at = net.links.ping_for_timeout(link, net.ctx);
-                net.ctx.wake_at(Timer::Resend, again_at);
+                net.ctx.wake_at(Timer::Unacknowledged, again_at);
             }
             // The remote peer was to relay these pushes and has not acknowledged them, so another peer is
             // asked to.
@@ -289,12 +287,8 @@ impl Sender {
                 }
                 let candidates = substitute_candidates(link, &push, net);
                 if let Some(other) = targets::another_head(&push.envelope.id(), &candidates, link) {
-                    // Counts as the last send, so that the substitute head gets no retries.
-                    send_push(other, push, None, SENDS_MAX, net);
+                    send_push(other, push, None, Attempt::Substitute, net);
                 }
-            }
-            for (push, sends) in overdue.again.into_iter().filter(|_| is_ready) {
-                send_push(link, push, None, sends + 1, net);
             }
             net.links.recount_bulk(link);
             self.server.send_bulk(link, tables, net);
@@ -414,19 +408,23 @@ fn substitute_candidates(link: LinkId, push: &Push, net: &Network<'_>) -> Vec<Ne
     foreign
 }
 
-/// Sends a push, with the certificate by reference if the remote peer supports that. A retry carries the full
-/// certificate, in case the reference caused the failure. In a grid an open transaction is not retried: a
-/// peer that missed it sees its id announced, and fetches it. `sends` counts the sends of this push on the
-/// link, including this one.
+/// Whether a push goes to the peer that was chosen first, or to the head that replaces it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Attempt {
+    First,
+    /// A substitute is not replaced in turn.
+    Substitute,
+}
+
+/// Sends a push, with the certificate by reference if the remote peer knows the certificate.
 fn send_push(
     link: LinkId,
     mut push: Arc<Push>,
     reference: Option<&Referring>,
-    sends: u8,
+    attempt: Attempt,
     net: &mut Network<'_>,
 ) {
-    // Checked on a retry too: the members or writers of a private register may have changed since the first
-    // send.
+    // The members or writers of a private register may have changed since the push was first sent.
     let header = push.envelope.header();
     if !net.ctx.registers.is_valid(header)
         || !net.links.get(link).is_some_and(|session| session.takes(header, net.ctx))
@@ -447,9 +445,9 @@ fn send_push(
                 && !leads_to_other_site(link, net);
     }
     let header = push.envelope.header();
-    // A push is retried without a grid, in a private register, or on its way to another site. The fourth
-    // case, a link between a hub and its client, is added below.
-    let may_retry = net.directory.routing_grid.rows <= 1
+    // In a grid, announcements soon cover for a push that is lost with its link or its head. Elsewhere, the
+    // session keeps the push until it is acknowledged.
+    let is_kept = net.directory.routing_grid.rows <= 1
         || header.private.is_some()
         || !push.onward.is_empty()
         || leads_to_other_site(link, net);
@@ -460,15 +458,22 @@ fn send_push(
     net.links.send(link, SendPriority::Push, Message::Push(Push::clone(&push).with(envelope)), net.ctx);
     let Some(session) = net.links.get_mut(link) else { return };
     // No announcement covers for a push that is lost between a hub and its client.
-    let may_retry = may_retry || session.hubs.joins_client_and_hub;
+    let is_kept = is_kept || session.hubs.joins_client_and_hub;
     session.expect_answer(net.ctx.now.time, AckTiming::Soon);
     session.transactions.last_pushed_own = own_id.or(session.transactions.last_pushed_own);
-    if may_retry || is_own {
+    if is_kept || is_own {
         let bytes = server::push_bytes(&push.envelope, push.body.as_ref());
         let content = Some((push.envelope.id(), None));
-        let frame =
-            SentFrame { bytes, is_bulk: false, content, again: may_retry.then_some((push, sends)), is_own };
-        net.ctx.wake_at(Timer::Resend, session.watch(frame, net.ctx.now.time));
+        let has_substitute = is_kept && push.is_relayed() && attempt == Attempt::First;
+        let frame = SentFrame {
+            bytes,
+            is_bulk: false,
+            content,
+            push: is_kept.then_some(push),
+            has_substitute,
+            is_own,
+        };
+        net.ctx.wake_at(Timer::Unacknowledged, session.watch(frame, net.ctx.now.time));
     }
 }
 
@@ -487,7 +492,7 @@ pub(crate) fn push_again(envelope: Arc<Envelope>, body: Option<Payload>, net: &m
     let sessions = net.links.active().filter(|session| session.takes(push.envelope.header(), net.ctx));
     let links = sessions.map(|session| session.link);
     for link in links.take(RETRY_LINKS_MAX).collect::<Vec<_>>() {
-        send_push(link, Arc::clone(&push), None, 1, net);
+        send_push(link, Arc::clone(&push), None, Attempt::First, net);
     }
 }
 
@@ -496,6 +501,6 @@ pub(crate) fn replace_link(old: LinkId, new: LinkId, net: &mut Network<'_>) {
     let pushes = net.links.get_mut(old).map_or_default(Session::unacknowledged);
     net.links.retire(old, GoodbyeReason::Duplicate, net.ctx);
     for push in pushes {
-        send_push(new, Arc::new(push), None, 1, net);
+        send_push(new, Arc::new(push), None, Attempt::First, net);
     }
 }

@@ -151,7 +151,7 @@ impl Server {
         }
         // Some items are released by time and not by an acknowledgement.
         let tries_at = net.links.get(link).and_then(|session| session.bulk.tries_at(&session.line, now));
-        net.ctx.wake_at(Timer::Resend, tries_at.filter(|at| *at > now));
+        net.ctx.wake_at(Timer::Unacknowledged, tries_at.filter(|at| *at > now));
     }
 
     /// Continues after the remote peer has acknowledged bulk data.
@@ -331,8 +331,9 @@ fn send_transaction(link: LinkId, item: Item, push: Push, tables: &mut Tables<'_
 /// stores it.
 fn track_sent_frame(link: LinkId, item: Item, bytes: u32, is_own: bool, net: &mut Network<'_>) {
     if let Some(session) = net.links.get_mut(link) {
-        let frame = SentFrame { bytes, is_bulk: true, content: Some(item.content()), again: None, is_own };
-        net.ctx.wake_at(Timer::Resend, session.watch(frame, net.ctx.now.time));
+        let frame =
+            SentFrame { bytes, is_bulk: true, content: Some(item.content()), is_own, ..SentFrame::default() };
+        net.ctx.wake_at(Timer::Unacknowledged, session.watch(frame, net.ctx.now.time));
     }
 }
 

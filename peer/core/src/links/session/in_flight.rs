@@ -1,7 +1,8 @@
-//! Tracks the frames sent on one link that await acknowledgement, and decides which to resend.
+//! Tracks the frames sent on one link that await acknowledgement. Such frames are *watched*.
 //!
-//! Such frames are *watched*. Only pushes are resent. Other frames are watched to release their share of the
-//! bulk data window, or to learn that the remote peer holds a transaction of this peer.
+//! A link loses no frame while it is open, so nothing is sent twice on it. A push is watched so that another
+//! head or another link can take it over. Other frames are watched to release their share of the bulk data
+//! window, or to learn that the remote peer holds a transaction of this peer.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,26 +16,23 @@ use crate::links::rtt::Rtt;
 use crate::message::Push;
 use crate::types::{Time, TxId};
 
-/// Maximum number of watched frames on one link, not counting bulk data. Further frames are not resent if
-/// they are lost; reconciliation repairs that.
+/// Maximum number of watched frames on one link, not counting bulk data. Further frames are not watched.
 pub(super) const WATCHED_MAX: usize = 4096;
 /// Most recent watched frames searched for a transaction; they cover the last few milliseconds.
 const RECENT_FRAMES_MAX: usize = 64;
 /// Shortest wait for an acknowledgement: the other side verifies and syncs to disk before it acknowledges.
-const RESEND_AFTER_MIN: Duration = Duration::from_millis(300);
-/// If more pushes than this are unacknowledged, they probably wait in a queue of the remote peer, where
-/// second copies would double its load just when it is overloaded. Each further push lengthens the wait
-/// before a resend by `TIME_PER_QUEUED_PUSH`, up to `QUEUE_TIME_MAX`. Guesses.
+const ACK_TIMEOUT_MIN: Duration = Duration::from_millis(300);
+/// If more pushes than this are unacknowledged, they probably wait in a queue of the remote peer. Each
+/// further push lengthens the waits by `TIME_PER_QUEUED_PUSH`, up to `QUEUE_TIME_MAX`. Guesses.
 const PUSHES_WITHOUT_QUEUE: usize = 16;
 const TIME_PER_QUEUED_PUSH: Duration = Duration::from_millis(10);
 const QUEUE_TIME_MAX: Duration = Duration::from_secs(3);
-/// Maximum sends of an unacknowledged push on one link, including the first. The first three are evenly
-/// spaced, because lost frames are more common than slow peers (simulated, ten peers, a fifth of all frames
-/// lost, 60 seeds: the last of 10,800 deliveries took 1.8 s; with two evenly spaced, 4.8 s).
-pub(crate) const SENDS_MAX: u8 = 6;
-/// If a head has not acknowledged a transaction after this many sends, another peer replaces it as head for
-/// that transaction.
-const HEAD_SENDS: u8 = 2;
+/// If a head has not acknowledged a transaction after this many timeouts, another peer replaces it as head
+/// for that transaction.
+const HEAD_TIMEOUTS: u32 = 2;
+/// A frame is watched for this many timeouts. The remote peer has then refused it, for example because its
+/// disk is full, and reconciliation repairs that.
+const WATCH_TIMEOUTS: u32 = 4;
 
 /// The description of a sent frame that is to be watched.
 #[derive(Debug, Default)]
@@ -44,8 +42,10 @@ pub(crate) struct SentFrame {
     pub(crate) is_bulk: bool,
     /// The transaction or chunk that the frame carries, if any.
     pub(crate) content: Option<Content>,
-    /// The push to resend if the frame is lost, and how often it was sent; `None` if the frame is not resent.
-    pub(crate) again: Option<(Arc<Push>, u8)>,
+    /// The push that a new link to the same peer has to repeat, if this link is replaced.
+    pub(crate) push: Option<Arc<Push>>,
+    /// The remote peer is to relay `push`, and another head replaces it if it stays silent.
+    pub(crate) has_substitute: bool,
     /// The frame carries a whole transaction of this peer. The acknowledgement then confirms that the remote
     /// peer holds it.
     pub(crate) is_own: bool,
@@ -87,8 +87,6 @@ pub(crate) struct Acknowledged {
 /// What to do about the frames whose acknowledgement is overdue.
 #[derive(Debug, Default)]
 pub(crate) struct Overdue {
-    /// Pushes to resend, with how often each was sent.
-    pub(crate) again: Vec<(Arc<Push>, u8)>,
     /// Pushes whose head has not answered in time. Another head is to relay them.
     pub(crate) to_substitute: Vec<Arc<Push>>,
     /// A deadline is reached, and a ping has to show whether its frame is lost or merely queued.
@@ -104,11 +102,9 @@ pub(super) struct InFlight {
     late_ack: Option<LateAck>,
 }
 
-/// How long to wait for the acknowledgement of a frame that was sent `sends` times. The wait doubles with the
-/// fourth send and again with the fifth.
-fn resend_after(rtt: Rtt, sends: u8) -> Duration {
-    let base = (rtt.timeout() + ACK_DELAY).max(RESEND_AFTER_MIN);
-    base.saturating_mul(1 << u32::from(sends.saturating_sub(3)).min(2))
+/// How long an acknowledgement may take on a link without queues.
+fn ack_timeout(rtt: Rtt) -> Duration {
+    (rtt.timeout() + ACK_DELAY).max(ACK_TIMEOUT_MIN)
 }
 
 impl InFlight {
@@ -132,11 +128,11 @@ impl InFlight {
         } else if self.watched.len() - bulk.count_in_flight() >= WATCHED_MAX {
             return None;
         }
-        let sends = frame.again.as_ref().map_or(SENDS_MAX, |(_, sends)| *sends);
+        let timeouts = if frame.push.is_some() { 1 } else { WATCH_TIMEOUTS };
         let sent = line.note_sent(frame.bytes, now);
         let left_at = now + line.queue_time();
         self.watched.push_back(Watched { sequence, sent, left_at, frame });
-        Some(left_at + resend_after(rtt, sends))
+        Some(left_at + ack_timeout(rtt) * timeouts)
     }
 
     /// Processes the remote peer's acknowledgement of the sequence number `ack`. Bit `n` of `bits`
@@ -174,8 +170,7 @@ impl InFlight {
         }
         if let Some((sequence, sent)) = newest {
             line.note_delivered(bytes, sent, bulk.has_more(), now);
-            // The acknowledgement is late if it took longer than the timeout of a first send.
-            if now > sent.at + resend_after(rtt, 1) {
+            if now > sent.at + ack_timeout(rtt) {
                 self.late_ack = Some(LateAck { sequence, at: now });
             }
         }
@@ -192,8 +187,7 @@ impl InFlight {
         self.watched.iter().map(|watched| (watched.sent.at, &watched.frame))
     }
 
-    /// Handles the frames whose timeouts have passed on the link: returns pushes for resending and drops the
-    /// rest.
+    /// Finds the pushes that need another head, and ends the watch of the frames whose time is up.
     pub(super) fn take_overdue(
         &mut self,
         timeouts: &LinkTimeouts,
@@ -204,24 +198,18 @@ impl InFlight {
     ) -> Overdue {
         let mut found = Overdue::default();
         let mut check_at = |at: Time| found.next = Some(found.next.map_or(at, |next: Time| next.min(at)));
-        let queued = self.watched.iter().filter(|watched| watched.frame.again.is_some()).count();
+        let queued = self.watched.iter().filter(|watched| watched.frame.push.is_some()).count();
         let queue_time =
             (TIME_PER_QUEUED_PUSH * queued.saturating_sub(PUSHES_WITHOUT_QUEUE) as u32).min(QUEUE_TIME_MAX);
         self.watched.retain_mut(|Watched { sequence, left_at, frame, .. }| {
-            let wait = frame
-                .again
-                .as_ref()
-                .map_or(resend_after(rtt, SENDS_MAX), |(_, sends)| resend_after(rtt, *sends) + queue_time);
-            if let Some((push, sends @ ..=HEAD_SENDS)) = &mut frame.again
-                && push.is_relayed()
-            {
+            let timeout = ack_timeout(rtt);
+            let queue_time = if frame.push.is_some() { queue_time } else { Duration::ZERO };
+            if frame.has_substitute {
                 // Another head may deliver sooner, whether this one is dead or slow.
-                let substitute_at =
-                    *left_at + (resend_after(rtt, 1) * u32::from(HEAD_SENDS + 1 - *sends)).max(wait);
+                let substitute_at = *left_at + (timeout * HEAD_TIMEOUTS).max(timeout + queue_time);
                 if substitute_at <= now {
-                    found.to_substitute.push(Arc::clone(push));
-                    // The higher count keeps the head from being replaced a second time.
-                    *sends = HEAD_SENDS + 1;
+                    found.to_substitute.extend(frame.push.clone());
+                    frame.has_substitute = false;
                 } else {
                     check_at(substitute_at);
                 }
@@ -229,8 +217,11 @@ impl InFlight {
             // The timeout restarts whenever the queue moves, as in TCP (RFC 6298, section 5.3).
             let moved_at =
                 self.late_ack.filter(|ack| ack.sequence < *sequence).map_or(Time::ZERO, |ack| ack.at);
-            let due = moved_at.max(*left_at) + wait;
-            if !timeouts.has_passed(due) {
+            let waits_from = moved_at.max(*left_at) + queue_time;
+            // A late push causes a ping, whose round trip shows early that the line has a queue.
+            let ping_due = frame.push.is_some().then_some(waits_from + timeout);
+            let mut deadlines = ping_due.into_iter().chain([waits_from + timeout * WATCH_TIMEOUTS]);
+            if let Some(due) = deadlines.find(|due| !timeouts.has_passed(*due)) {
                 if due > now {
                     check_at(due);
                 } else {
@@ -242,7 +233,6 @@ impl InFlight {
             if frame.is_bulk {
                 bulk.remove_frame(frame.bytes);
             }
-            found.again.extend(frame.again.take().filter(|(_, sends)| *sends < SENDS_MAX));
             false
         });
         found
@@ -250,8 +240,8 @@ impl InFlight {
 
     /// Takes the unacknowledged pushes, to send them on another link to the same peer.
     pub(super) fn take_pushes(&mut self) -> Vec<Push> {
-        let pushes = self.watched.iter_mut().filter_map(|watched| watched.frame.again.take());
-        pushes.map(|(push, _)| Arc::unwrap_or_clone(push)).collect()
+        let pushes = self.watched.iter_mut().filter_map(|watched| watched.frame.push.take());
+        pushes.map(Arc::unwrap_or_clone).collect()
     }
 }
 
@@ -261,13 +251,20 @@ mod tests {
     use super::super::tests::{at, now_at, session};
     use super::*;
 
-    fn send(session: &mut Session, count: usize, head: bool, sends: u8) -> TxId {
+    fn send(session: &mut Session, count: usize, head: bool) -> TxId {
         let push = Push { head, ..crate::testing::push(1, 10) };
         let content = Some((push.envelope.id(), None));
         for _ in 0..count {
             session.stamp(push.clone().into());
-            let again = Some((Arc::new(push.clone()), sends));
-            session.watch(SentFrame { bytes: 300, is_bulk: false, content, again, is_own: true }, at(0));
+            let frame = SentFrame {
+                bytes: 300,
+                content,
+                push: Some(Arc::new(push.clone())),
+                has_substitute: head,
+                is_own: true,
+                ..SentFrame::default()
+            };
+            session.watch(frame, at(0));
         }
         push.envelope.id()
     }
@@ -279,67 +276,58 @@ mod tests {
     }
 
     #[test]
-    fn an_acknowledgement_ends_the_watch_and_a_missing_one_returns_the_push() {
+    fn a_watch_ends_with_an_acknowledgement_or_with_a_pong_that_has_overtaken_it() {
         let mut session = session();
-        let id = send(&mut session, 2, false, 1);
+        let id = send(&mut session, 2, false);
         assert_eq!(session.receive_ack(2, 0, now_at(at(10))).own, [id]);
-        assert_eq!(overdue_after_pong(&mut session, at(5_000)).again.len(), 1);
-        send(&mut session, 1, false, SENDS_MAX);
-        assert!(overdue_after_pong(&mut session, at(60_000)).again.is_empty());
+        assert!(session.overdue(at(60_000)).needs_ping);
+        assert_eq!(session.count_unacknowledged_pushes(), 1);
+        overdue_after_pong(&mut session, at(60_000));
+        assert_eq!(session.count_unacknowledged_pushes(), 0);
     }
 
     #[test]
-    fn the_more_pushes_are_unacknowledged_the_later_they_are_sent_again() {
-        let resent_at = |pushes: usize| {
+    fn the_more_pushes_are_unacknowledged_the_later_they_are_overdue() {
+        let overdue_at = |pushes: usize| {
             let mut session = session();
-            send(&mut session, pushes, false, 1);
+            send(&mut session, pushes, false);
             session.overdue(at(0)).next.expect("they are watched")
         };
-        assert_eq!(resent_at(PUSHES_WITHOUT_QUEUE), resent_at(1));
-        assert_eq!(resent_at(PUSHES_WITHOUT_QUEUE + 100), resent_at(1) + Duration::from_secs(1));
-        assert_eq!(resent_at(WATCHED_MAX), resent_at(1) + QUEUE_TIME_MAX);
+        assert_eq!(overdue_at(PUSHES_WITHOUT_QUEUE), overdue_at(1));
+        assert_eq!(overdue_at(PUSHES_WITHOUT_QUEUE + 100), overdue_at(1) + Duration::from_secs(1));
+        assert_eq!(overdue_at(WATCHED_MAX), overdue_at(1) + QUEUE_TIME_MAX);
     }
 
-    /// Sends 1,000 pushes at once to a peer that stores 100 a second. Returns how many are sent again, to any
-    /// peer, within 15 s.
-    fn count_resends(head: bool, is_acknowledged: impl Fn(u64) -> bool) -> usize {
+    /// Sends 2,000 pushes at once to a peer that stores 100 a second. Returns how many it has confirmed, and
+    /// how many got another head.
+    fn push_to_slow_peer(head: bool) -> (usize, usize) {
         let mut session = session();
-        send(&mut session, 1_000, head, 1);
-        let step = |sequence| {
+        send(&mut session, 2_000, head);
+        let mut confirmed = 0;
+        let mut substituted = 0;
+        for sequence in 1..=2_000 {
             let now = at(10 * sequence);
-            if is_acknowledged(sequence) {
-                session.receive_ack(sequence, 0, now_at(now));
-            }
-            let overdue = overdue_after_pong(&mut session, now);
-            overdue.again.len() + overdue.to_substitute.len()
-        };
-        (1..=1_500).map(step).sum()
+            confirmed += session.receive_ack(sequence, 0, now_at(now)).own.len();
+            substituted += overdue_after_pong(&mut session, now).to_substitute.len();
+        }
+        (confirmed, substituted)
     }
 
     #[test]
-    fn pushes_in_a_queue_that_moves_are_not_sent_again() {
-        assert_eq!(count_resends(false, |_| true), 0);
+    fn pushes_in_a_queue_that_moves_stay_watched() {
+        assert_eq!(push_to_slow_peer(false), (2_000, 0));
     }
 
     #[test]
-    fn a_queued_push_is_sent_again_if_it_is_lost_or_the_queue_stops() {
-        assert_eq!(count_resends(false, |sequence| sequence != 500), 1);
-        assert_eq!(count_resends(false, |sequence| sequence <= 700), 300);
+    fn a_head_with_a_long_queue_is_replaced() {
+        assert!(push_to_slow_peer(true).1 > 1_000);
     }
 
     #[test]
-    fn a_head_with_a_long_queue_is_still_replaced() {
-        assert!(count_resends(true, |_| true) > 500);
-    }
-
-    #[test]
-    fn a_push_is_sent_again_only_after_a_pong_but_a_silent_head_is_replaced() {
+    fn a_silent_head_is_replaced_once_and_without_a_pong() {
         let mut session = session();
-        send(&mut session, 1, true, 1);
-        let overdue = session.overdue(at(4_100));
-        assert!(overdue.again.is_empty() && overdue.needs_ping);
-        assert_eq!(overdue.to_substitute.len(), 1);
-        let overdue = overdue_after_pong(&mut session, at(9_500));
-        assert_eq!((overdue.again.len(), overdue.to_substitute.len()), (1, 0));
+        send(&mut session, 1, true);
+        assert_eq!(session.overdue(at(4_100)).to_substitute.len(), 1);
+        assert!(overdue_after_pong(&mut session, at(9_500)).to_substitute.is_empty());
     }
 }

@@ -23,9 +23,6 @@ pub struct Discovery {
     /// Mean one-way delay, ms; lognormal, sigma 0.5.
     #[serde(default = "default::<_, 60>")]
     pub delay_ms: f64,
-    /// Share of frames that are shed.
-    #[serde(default)]
-    pub drop: f64,
     /// Share of the peers replaced per minute; half of them disappear without notice.
     #[serde(default)]
     pub churn_per_minute: f64,
@@ -101,7 +98,6 @@ pub(super) fn parse(text: &str) -> Result<Discovery, String> {
     within("startS", read.start_s, 0.0, 3_600.0)?;
     within("addresses", read.addresses as f64, 1.0, 256.0)?;
     within("delayMs", read.delay_ms, 0.1, 10_000.0)?;
-    within("drop", read.drop, 0.0, 0.9)?;
     within("churnPerMinute", read.churn_per_minute, 0.0, 5.0)?;
     within("killed", read.killed, 0.0, 0.9)?;
     within("nat", read.nat, 0.0, 1.0)?;

@@ -93,7 +93,6 @@ impl Discovery {
         let began = Instant::now();
         let conditions = Conditions {
             delay: Delay { mean_ms: self.delay_ms, ..Conditions::default().delay },
-            drop: self.drop,
             // Same as the real transport's connect timeout (`CONNECT_WITHIN`).
             dial_timeout: 3 * SECOND,
             ..Conditions::default()

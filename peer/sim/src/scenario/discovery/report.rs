@@ -157,13 +157,12 @@ impl fmt::Display for DiscoveryReport {
         let c = &self.conditions;
         writeln!(
             f,
-            "{} peers, {} bootstrap addresses, starts within {} s; one-way delay {} ms, dropped {} %, replaced {} % a minute, killed {} %, behind NAT {} %, \
+            "{} peers, {} bootstrap addresses, starts within {} s; one-way delay {} ms, replaced {} % a minute, killed {} %, behind NAT {} %, \
              malicious {} % and {} % of the addresses, {} newcomers; watched for {} s; seed {}",
             c.peers,
             c.addresses,
             c.start_s,
             c.delay_ms,
-            percent(c.drop),
             percent(c.churn_per_minute),
             percent(c.killed),
             percent(c.nat),

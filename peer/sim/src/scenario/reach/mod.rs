@@ -194,7 +194,7 @@ impl Reach {
         }
         let mut live = self.faults.kill(&mut world, self.seed);
         live.retain(is_member);
-        world.set_conditions(Conditions { drop: self.faults.drop, tcp_loss: self.faults.tcp_loss, ..calm });
+        world.set_conditions(Conditions { tcp_loss: self.faults.tcp_loss, ..calm });
         if !self.faults.sudden {
             load.warm_up(&mut world, &live);
         }

@@ -98,7 +98,7 @@ impl fmt::Display for ReachReport {
         writeln!(
             f,
             "{} peers, {} transactions of {} B after {} for warming up; one-way delay lognormal, mean {} ms, sigma {}; \
-             dropped {} %, dead {} %, behind NAT {} %, TCP loss {} %, missing in each view {} %, withholding {} %, \
+             dead {} %, behind NAT {} %, TCP loss {} %, missing in each view {} %, withholding {} %, \
              replaced {} % a minute, newcomers {} %; seed {}\n",
             c.peers,
             c.transactions,
@@ -106,7 +106,6 @@ impl fmt::Display for ReachReport {
             c.warm_up,
             c.delay_ms,
             c.sigma,
-            percent(c.faults.drop),
             percent(c.faults.dead),
             percent(c.faults.nat),
             percent(c.faults.tcp_loss),

@@ -171,7 +171,7 @@ fn a_damaged_transaction_is_fetched_again_at_once() {
 }
 
 #[test]
-fn an_unacknowledged_push_goes_out_again() {
+fn a_push_that_the_receiver_has_discarded_is_repaired() {
     let mut network = linked(2);
     let mut dropped = false;
     network.probe.tamper = Some(Box::new(move |_, _, frame| {
@@ -181,7 +181,7 @@ fn an_unacknowledged_push_goes_out_again() {
     }));
     network.submit(0, 1, b"hello".to_vec());
     let id = network.accepted(0, 1);
-    network.run_until(SECOND, "it was sent again", |network| network.holders(&id) == 2);
+    network.run_until(SECOND, "it has arrived", |network| network.holders(&id) == 2);
 }
 
 #[test]

@@ -1,8 +1,0 @@
-name: 20 % dropped
-peers: [300]
-delayMs: [60]
-seeds: 1
-faults: { drop: 0.2 }
-bars:
-- { copies: 2.2, noticeBytes: 1000, reach3S: 0.999, repaired: 1.0 }
-- { p95Ms: 325 }

@@ -1,9 +1,0 @@
-# Both faults at once.
-name: 20 % dropped, 30 % dead
-peers: [10, 100, 1000]
-delayMs: [20, 60, 80]
-faults: { drop: 0.2, dead: 0.3 }
-bars:
-- { reach3S: 0.999, repaired: 1.0 }
-- { copies: 2.4, noticeBytes: 1000 }
-- { peers: [1000], delayMs: [60], p95Ms: 450 }
