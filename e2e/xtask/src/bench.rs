@@ -10,7 +10,6 @@ mod limits;
 mod line;
 mod load_generator;
 mod python;
-mod rivals;
 mod scenarios;
 mod shops;
 mod soak;
@@ -111,7 +110,6 @@ enum Kind {
     /// Three real peers under a long load, measured by `e2e/bench/jetstream`.
     Tenfold(&'static [Limit]),
     Line,
-    Rivals,
     JetStream,
     Instructions,
     Soak,
@@ -336,11 +334,6 @@ const BENCHES: [Bench; 27] = [
         ]),
     },
     Bench {
-        name: "rivals",
-        about: "gossipsub and iroh-gossip beside Sorcha, 50 nodes, 20 ms (root; builds their libraries)",
-        kind: Kind::Rivals,
-    },
-    Bench {
         name: "jetstream",
         about: "NATS JetStream beside Sorcha, five servers each: rate, latency, cost of a message (Go; five minutes)",
         kind: Kind::JetStream,
@@ -456,7 +449,6 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
         }
         Kind::Instructions => instructions::run(workspace, args),
         Kind::Line => line::run(workspace, args),
-        Kind::Rivals => rivals::run(workspace, args),
         Kind::JetStream => jetstream::run(workspace, args),
         Kind::Soak => soak::run(workspace, args),
     }

@@ -11,10 +11,7 @@ use crate::{assets, docs, generate, tidy};
 pub(crate) fn run(workspace: &Workspace) -> Result<()> {
     crate::build_tools::check()?;
     let cargo = |args: &[&str]| run_command(&mut workspace.cargo(args));
-    step("formatting (cargo fmt --check)", || {
-        cargo(&["fmt", "--all", "--check"])?;
-        cargo(&["fmt", "--check", "--manifest-path", "e2e/bench/rivals/Cargo.toml"])
-    })?;
+    step("formatting (cargo fmt --check)", || cargo(&["fmt", "--all", "--check"]))?;
     step("tidy", || tidy::run(workspace))?;
     step("workflows (actionlint)", || check_workflows(workspace))?;
     step("the manual (mdBook)", || check_manual(workspace))?;

@@ -1,4 +1,4 @@
-# The load of `cargo xtask bench rivals`, without heartbeats: nothing fails, and bodies are smaller than their overhead.
+# The load of the comparison with gossipsub, without heartbeats: nothing fails, and bodies are smaller than their overhead.
 name: 256 B, 2 a second
 peers: [50]
 delayMs: [20]
