@@ -17,7 +17,6 @@ const UNAVAILABLE_MAX: Duration = Duration::from_secs(30);
 const REFUSED: Duration = Duration::from_secs(5);
 /// Longest wait after a refusal. A change of the manifest ends it at once.
 const REFUSED_MAX: Duration = Duration::from_secs(300);
-/// Upper limit on the API server's `Retry-After`.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(120);
 /// A watch that lasted this long was successful, so that its end resets the backoff. Otherwise a proxy that
 /// closes idle connections would cause a gap of half a minute each time. client-go's reflector uses the same
@@ -60,7 +59,6 @@ impl Backoff {
         delays.with_jitter().without_max_times().build().nth(self.failures).unwrap_or(longest)
     }
 
-    /// Resets the count after a success.
     pub(crate) fn reset(&mut self) {
         self.failures = 0;
     }

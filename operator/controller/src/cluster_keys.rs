@@ -16,7 +16,6 @@ const PATH: &str = "/openid/v1/jwks";
 /// that each brings new keys.
 const CACHED: Duration = Duration::from_secs(30);
 
-/// Asks the API server for its keys.
 pub(crate) async fn fetch(client: &Client) -> Result<KeySet, ApiError> {
     let request = http::Request::get(PATH).body(Vec::new()).expect("the path is well-formed");
     ask(format!("get {PATH}"), DEADLINE, client.request(request)).await
@@ -33,7 +32,6 @@ impl ClusterKeys {
         Self { client, last: Mutex::default() }
     }
 
-    /// The keys as JSON, or why they could not be read.
     pub(crate) async fn json(&self) -> Result<String, String> {
         let cached = self.last.lock().clone().filter(|(read_at, _)| read_at.elapsed() < CACHED);
         if let Some((_, answer)) = cached {

@@ -23,7 +23,6 @@ use crate::queue::Queue;
 /// success may bring no event.
 const FORBIDDEN_FOR: Duration = Duration::from_secs(45);
 
-/// Identifies a watch.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct WatchId {
     pub kind: Kind,
@@ -55,12 +54,10 @@ impl WatchStates {
         Self { states: watch::Sender::new(states), has_pod_monitors: AtomicBool::new(false) }
     }
 
-    /// All watches.
     pub(crate) fn ids(&self) -> Vec<WatchId> {
         self.states.borrow().keys().cloned().collect()
     }
 
-    /// Records that a watch has listed its objects.
     pub(crate) fn set_listed(&self, source: &WatchId) {
         self.states.send_modify(|states| {
             let state = states.entry(source.clone()).or_default();
@@ -95,7 +92,6 @@ impl WatchStates {
         self.has_pod_monitors.swap(known, Ordering::Relaxed) != known
     }
 
-    /// Whether the cluster knows PodMonitor.
     pub(crate) fn has_pod_monitors(&self) -> bool {
         self.has_pod_monitors.load(Ordering::Relaxed)
     }
@@ -147,7 +143,6 @@ impl WatchStates {
     }
 }
 
-/// The API server's answer in the error of a watch.
 pub(crate) fn status_of(error: &watcher::Error) -> Option<&kube::core::Status> {
     match error {
         watcher::Error::InitialListFailed(kube::Error::Api(status))
@@ -196,7 +191,6 @@ enum Mode {
     Standby(Instant),
     /// The API server does not answer, or refuses the Lease.
     Disconnected(String),
-    /// It is the leader.
     Leading(Arc<WatchStates>, Arc<Queue<NetworkRef>>),
 }
 
@@ -207,19 +201,16 @@ const SILENCE_MAX: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub(crate) struct Health {
     mode: Mutex<Mode>,
-    /// When the main loop last ran.
     last_beat: Mutex<Instant>,
     /// The longest time that one iteration of the main loop may take before the liveness probe fails.
     round_max: Duration,
 }
 
 impl Health {
-    /// Starts as not ready.
     pub(crate) fn new(round_max: Duration) -> Self {
         Self { mode: Mutex::default(), last_beat: Mutex::new(Instant::now()), round_max }
     }
 
-    /// Records that the main loop has run.
     pub(crate) fn beat(&self) {
         *self.last_beat.lock() = Instant::now();
     }

@@ -27,12 +27,10 @@ use crate::backoff::jittered;
 /// How often a candidate reads the Lease.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The Lease and the name of this replica.
 #[derive(Debug, Clone)]
 pub(crate) struct LeaseSettings {
     pub namespace: String,
     pub name: String,
-    /// Unique name of this replica.
     pub identity: String,
     /// How long a record must be unchanged before another replica may take the Lease. With client-go's
     /// default of 15 s, the derived times below match client-go's too.
@@ -45,7 +43,6 @@ impl LeaseSettings {
         self.duration * 2 / 3
     }
 
-    /// How often the leader renews.
     fn renew_interval(&self) -> Duration {
         self.stop_after() / 5
     }
@@ -64,7 +61,6 @@ struct ObservedRecord {
     since: Instant,
 }
 
-/// A Lease that this replica holds.
 #[derive(Debug)]
 pub(crate) struct HeldLease {
     lease: Lease,
@@ -79,7 +75,6 @@ pub(crate) struct LeaderElector {
 }
 
 impl LeaderElector {
-    /// Creates an elector for the Lease in `settings`.
     pub(crate) fn new(client: Client, settings: LeaseSettings) -> Self {
         Self { leases: Api::namespaced(client, &settings.namespace), settings }
     }

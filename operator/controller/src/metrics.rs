@@ -267,7 +267,6 @@ impl Metrics {
     }
 }
 
-/// The number of problems for each set of labels.
 fn count_problems(problems: &[ProblemStatus]) -> BTreeMap<String, i64> {
     let mut counts = BTreeMap::new();
     for ProblemStatus { code, severity, muted_until, .. } in problems {

@@ -17,7 +17,6 @@ const BURST: u32 = 20;
 /// field (a guess).
 const INTERVAL: Duration = Duration::from_millis(500);
 
-/// When to reconcile again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Next {
     /// After this time, or as soon as something changes.

@@ -34,7 +34,6 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(15);
 /// This replica of the operator.
 pub(crate) struct Replica {
     pub options: Arc<Options>,
-    /// Its unique name.
     pub identity: String,
     pub client: Client,
     /// Answers the probes.

@@ -26,10 +26,7 @@ pub enum ErrorClass {
     /// Another client has changed the object (409): reconcile again at once.
     Conflict,
     /// The API server throttles (429): wait as long as it asks.
-    Busy {
-        /// Its `Retry-After`.
-        retry_after_s: Option<u32>,
-    },
+    Busy { retry_after_s: Option<u32> },
     /// 5xx, a timeout or no connection: retry with backoff.
     Unavailable,
     /// The request is not accepted as it is (400, 403, 404, 422): report it, and retry rarely.

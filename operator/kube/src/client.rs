@@ -49,13 +49,8 @@ pub type RequestObserver = Arc<dyn Fn(SentRequest) + Send + Sync>;
 /// Why the client could not be created.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// The kubeconfig that was named cannot be used.
     #[error("kubeconfig {}: {why}. Name a readable kubeconfig and a context that it holds.", .file.display())]
-    Kubeconfig {
-        /// The path of the kubeconfig.
-        file: PathBuf,
-        why: String,
-    },
+    Kubeconfig { file: PathBuf, why: String },
     /// No kubeconfig was given, and no configuration was found.
     #[error(
         "there is no cluster to talk to: {0}. Name a kubeconfig with --kubeconfig or KUBECONFIG, or run in a pod with \

@@ -10,31 +10,21 @@ use sorcha_operator_plan::names;
 /// A kind of object that the operator owns or reads, in the order in which they are applied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Kind {
-    /// core/v1.
     ServiceAccount,
-    /// core/v1.
     ConfigMap,
-    /// core/v1.
     Secret,
-    /// core/v1.
     Service,
     /// gateway.networking.k8s.io/v1, if the cluster has it.
     TlsRoute,
-    /// networking.k8s.io/v1.
     NetworkPolicy,
-    /// policy/v1.
     PodDisruptionBudget,
     /// monitoring.coreos.com/v1, if the cluster has it.
     PodMonitor,
-    /// apps/v1.
     StatefulSet,
     /// apps/v1: the writer of a backup. It is not watched, and not among a plan's objects.
     Deployment,
-    /// core/v1.
     Pod,
-    /// core/v1.
     PersistentVolumeClaim,
-    /// sorcha.org/v1alpha1.
     SorchaPeerNetwork,
     /// sorcha.org/v1alpha1. Its objects belong to teams, not to a network.
     SorchaApplication,

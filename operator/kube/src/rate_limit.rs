@@ -48,7 +48,6 @@ impl AdaptiveRateLimiter {
         self.bucket.take(Duration::from_secs_f64(1.0 / self.rate), BURST, now.into_std())
     }
 
-    /// Lowers the rate after a 429 response.
     pub(crate) fn record_throttling(&mut self, now: Instant) {
         self.recover(now);
         if self.throttled_at.is_some_and(|before| now.saturating_duration_since(before) < THROTTLE_WINDOW) {

@@ -19,7 +19,6 @@ pub struct StoredManifest {
     pub object: SorchaPeerNetwork,
     /// Paths of the fields that an older definition has dropped from the spec.
     pub lost_fields: Vec<String>,
-    /// Why the spec cannot be decoded.
     unreadable: Option<Invalid>,
 }
 

@@ -215,7 +215,6 @@ async fn apply(cluster: &Cluster, network: &Network, own: &BTreeSet<String>) -> 
     Ok(bans_of(&now))
 }
 
-/// `spec.bans`.
 fn bans_of(network: &Network) -> Vec<String> {
     let bans = network.data["spec"]["bans"].as_array().into_iter().flatten();
     bans.filter_map(Value::as_str).map(str::to_owned).collect()

@@ -87,7 +87,6 @@ impl Cluster {
         }
     }
 
-    /// The networks of the namespace.
     pub(super) async fn list_networks(&self) -> Result<Vec<Network>, Failure> {
         let networks = self.networks();
         match self.call("listing networks", networks.list(&ListParams::default())).await {

@@ -4,7 +4,6 @@ use kube::client::UpgradeConnectionError;
 use sorcha_cli::Failure;
 use sorcha_operator_services::error_chain;
 
-/// Converts an error of the API server.
 pub(super) fn api_failure(what: &str, error: &kube::Error) -> Failure {
     match error {
         kube::Error::Api(status) if status.is_forbidden() => Failure::Refused(format!(

@@ -27,7 +27,6 @@ pub(super) struct PeerConnection {
 }
 
 impl PeerConnection {
-    /// A connection to the admin port.
     pub(super) async fn admin(&self) -> Result<Connected, Failure> {
         let stream = self.within(forward(&self.pods, &self.peer, PORT_ADMIN)).await?;
         Ok(Box::pin(stream))

@@ -15,7 +15,6 @@ use super::cluster::Cluster;
 
 /// Oldest supported minor version of Kubernetes 1.x. The chart requires it too.
 const MINOR_MIN: u32 = 33;
-/// The annotation of the default storage class.
 const DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
 /// The permissions that `kubectl sorcha` needs: verb, group, resource, subresource and purpose.
 const PERMISSIONS: [(&str, &str, &str, &str, &str); 5] = [

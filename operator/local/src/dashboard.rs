@@ -34,17 +34,13 @@ struct State {
 /// A network whose peers run on this machine.
 #[derive(Debug, Clone)]
 pub struct RunningNetwork {
-    /// `metadata.name`.
     pub network: String,
-    /// Trust domain of its root.
     pub trust_domain: String,
-    /// Network id in its peers' URIs.
     pub network_id: String,
     /// Folder of its certificate authority.
     pub authority: PathBuf,
     /// How the commands in next steps reach its peers.
     pub commands: CommandStyle,
-    /// Its peers.
     pub peers: Vec<NetworkMember>,
 }
 

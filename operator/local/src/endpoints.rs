@@ -21,7 +21,6 @@ pub(super) struct Endpoints {
     pub(super) problems: Vec<ProblemStatus>,
 }
 
-/// A peer with its addresses.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(super) struct Endpoint {
     pub(super) name: String,

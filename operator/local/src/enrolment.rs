@@ -25,7 +25,6 @@ use crate::authority::read_signer;
 
 /// Folder of join tokens, in that of the network.
 const TOKENS: &str = "join";
-/// File extension of a used token.
 const USED: &str = "used";
 /// File with the address of the enrolment server of a running network.
 const SOURCE: &str = "enrolment";

@@ -122,7 +122,6 @@ pub(super) enum Event {
         seconds: f64,
         peers: Vec<UnlinkedPeer>,
     },
-    /// A peer's certificate was renewed.
     Renewed {
         peer: String,
     },

@@ -344,7 +344,6 @@ impl Fleet {
         self.planned.len()
     }
 
-    /// The planned processes, in the plan's order.
     pub(super) fn planned(&self) -> &[PeerProcess] {
         &self.planned
     }
@@ -364,7 +363,6 @@ impl Fleet {
         slow.filter(|(_, reason)| !reason.is_empty()).collect()
     }
 
-    /// True when no process runs.
     pub(super) fn is_empty(&self) -> bool {
         self.members.is_empty()
     }
@@ -394,7 +392,6 @@ impl Fleet {
         self.planned.iter().map(|process| Endpoint::of(process, pid(&process.name))).collect()
     }
 
-    /// The content of `endpoints.json`.
     pub(super) fn endpoints(&self, network: &str) -> Endpoints {
         let mut peers = self.planned_endpoints();
         let leaving = self.members.values().filter(|member| member.removal == Some(Removal::HandingOver));
@@ -402,7 +399,6 @@ impl Fleet {
         Endpoints { network: network.to_owned(), peers, problems: Vec::new() }
     }
 
-    /// Whether every planned peer is linked.
     fn is_linked(&self) -> bool {
         let linked = |process: &PeerProcess| {
             let member = self.members.get(&process.name);
@@ -421,9 +417,7 @@ impl Fleet {
 /// A transition is complete.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct Completion {
-    /// It was the network's first start, not a change.
     pub(super) is_first: bool,
-    /// Since the transition began.
     pub(super) seconds: f64,
 }
 

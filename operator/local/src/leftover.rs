@@ -28,7 +28,6 @@ pub(super) struct Leftover {
 }
 
 impl Leftover {
-    /// Name of the peer, which is that of its folder.
     pub(super) fn peer(&self) -> String {
         let folder = self.config.parent().and_then(Path::file_name);
         folder.map_or_default(|name| name.to_string_lossy().into_owned())

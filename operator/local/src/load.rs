@@ -6,7 +6,6 @@ use sorcha_operator_plan::Validated;
 use sorcha_operator_plan::processes::{Notice, ObservedMachine, ProcessPlan, plan_processes};
 use sorcha_operator_services::manifest::validate;
 
-/// A valid manifest.
 #[derive(Debug, Clone)]
 pub(super) struct LocalManifest {
     pub(super) network: Validated,

@@ -34,7 +34,6 @@ pub(super) struct Observation<'a> {
     pub(super) now: Timestamp,
 }
 
-/// The results of one round.
 #[derive(Default)]
 struct RoundResults {
     events: Vec<Event>,

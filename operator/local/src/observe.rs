@@ -12,7 +12,6 @@ use sorcha_operator_plan::processes::{ObservedMachine, Ports, declares_registers
 use super::port_reservation::PortReservations;
 use super::state::{PeerFolder, StateDirectory};
 
-/// First port of the first peer (docs/start/local-mode.md).
 const FIRST_PORT: u16 = 7450;
 /// Ports from one peer to the next (docs/start/local-mode.md).
 const PORTS_PER_PEER: u16 = 20;

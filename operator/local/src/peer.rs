@@ -39,7 +39,6 @@ const STOP_MARGIN: Duration = Duration::from_secs(2);
 /// Capacity of a peer's command queue. The task reads commands at once unless it is stopping its process.
 const COMMANDS_MAX: usize = 8;
 
-/// A command to a peer's task.
 #[derive(Debug)]
 pub(super) enum PeerCommand {
     /// End the process and the task.
@@ -51,7 +50,6 @@ pub(super) enum PeerCommand {
     Restart(Box<PeerProcess>, u32),
 }
 
-/// What a peer's task reports.
 #[derive(Debug)]
 pub(super) enum PeerUpdate {
     Started {
@@ -90,7 +88,6 @@ pub(super) struct PeerMessage {
 /// What all peers' tasks share.
 #[derive(Debug, Clone)]
 pub(super) struct PeerContext {
-    /// The peer's program.
     pub(super) binary: PathBuf,
     pub(super) updates: mpsc::Sender<PeerMessage>,
     pub(super) network: watch::Receiver<NetworkTarget>,

@@ -60,7 +60,6 @@ pub(super) fn spawn(binary: &Path, process: &PeerProcess) -> std::io::Result<Chi
     Ok(ChildProcess { child, _stdin: stdin, pid, since: Instant::now() })
 }
 
-/// How a process ended, as a sentence fragment.
 pub(super) fn exit_reason(status: std::io::Result<ExitStatus>) -> String {
     match status {
         Err(error) => format!("was lost: {error}"),

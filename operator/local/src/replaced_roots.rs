@@ -16,7 +16,6 @@ use super::state::{PeerFolder, file_failure, write_if_changed};
 /// Peers have room for 16 retired roots besides those of the manifest.
 const REPLACED_MAX: usize = 16;
 
-/// A root with its trust domain.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct DomainRoot {
     pub(super) trust_domain: String,

@@ -4,7 +4,6 @@ use sorcha_cli::Failure;
 use sorcha_cli::runtime::hang_up_signal;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// The signals that stop the network.
 pub(super) struct Signals {
     interrupt: Signal,
     terminate: Signal,

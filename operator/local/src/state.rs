@@ -74,7 +74,6 @@ fn base_directory(
     Ok(xdg.or_else(home).ok_or_else(|| Failure::usage(NO_HOME))?.join("sorcha"))
 }
 
-/// The folder of one peer.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct PeerFolder<'a>(pub(super) &'a Path);
 

@@ -49,7 +49,6 @@ const UPDATES_MAX: usize = 256;
 /// peers.
 const ENROLMENT_PORTS: [u16; 4] = [7460, 7480, 7500, 7520];
 
-/// Ports of 127.0.0.1 for the dashboard.
 const DASHBOARD_PORTS: [u16; 4] = [PORT_DASHBOARD, 7482, 7502, 7522];
 
 /// Runs the network until a signal. Every process that it starts has ended when it returns.
@@ -143,7 +142,6 @@ struct Supervisor {
     dashboard_address: Option<SocketAddr>,
     fleet: Fleet,
     reservations: PortReservations,
-    /// Notices already reported.
     notices: Vec<Notice>,
     /// Why the manifest's file is not valid now, or cannot be read.
     rejection: Option<String>,
@@ -175,7 +173,6 @@ impl Supervisor {
         servers.spawn(dashboard::serve(listener, self.dashboard_source.clone()));
     }
 
-    /// Serves enrolment for peers that have a join token.
     async fn serve_enrolment(&mut self, servers: &mut JoinSet<()>) {
         self.enrolment.update(self.manifest.network.clone());
         let Some((listener, address)) = listen(ENROLMENT_PORTS).await else {

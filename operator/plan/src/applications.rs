@@ -58,7 +58,6 @@ pub fn pools_with_port(spec: &SorchaPeerNetworkSpec) -> BTreeSet<&str> {
     spec.applications.iter().map(pool_of).chain(spec.application_grants.iter().map(pool_of_grant)).collect()
 }
 
-/// Whether a pool is one of [`pools_with_port`].
 pub(crate) fn has_port(spec: &SorchaPeerNetworkSpec, pool: &str) -> bool {
     pools_with_port(spec).contains(pool)
 }

@@ -194,7 +194,6 @@ pub fn claim_of_peer(peer: &str) -> String {
     format!("{CLAIM_PREFIX}{peer}")
 }
 
-/// The peer that a volume claim is named after.
 pub(crate) fn peer_of_claim(claim: &str) -> &str {
     claim.strip_prefix(CLAIM_PREFIX).unwrap_or(claim)
 }

@@ -22,9 +22,7 @@ use crate::model::step::{ApplicationsPlan, AuthorityPlan, CertificatePlan, Step}
 /// What one reconcile must do for a network in a cluster.
 #[derive(Debug, Clone, PartialEq)]
 pub struct NetworkPlan {
-    /// `metadata.name`.
     pub network: String,
-    /// Namespace of the objects.
     pub namespace: String,
     /// The objects, to be applied as they are.
     pub objects: Objects,
@@ -32,9 +30,7 @@ pub struct NetworkPlan {
     pub authority: AuthorityPlan,
     /// What the pools' Secrets must hold. Empty while no certificate can be issued.
     pub certificates: Vec<CertificatePlan>,
-    /// What is written to the Secrets for applications.
     pub applications: ApplicationsPlan,
-    /// The verdict for each declared application.
     pub verdicts: Vec<ObjectVerdict>,
     /// What is done for the backup, after everything else.
     pub backup: BackupPlan,

@@ -23,10 +23,7 @@ pub enum PlanError {
         "spec.replicas: no ports are left for peer {peer}: each peer needs three consecutive ports, starting at 7450, \
          7470 and so on up to 65535. Lower spec.replicas, or stop what holds the ports."
     )]
-    NoPorts {
-        /// The peer that got no ports.
-        peer: String,
-    },
+    NoPorts { peer: String },
     /// The path is not UTF-8, so no configuration file can hold it.
     #[error("the state directory {0:?} is not text (UTF-8): choose another one.")]
     DirectoryNotText(PathBuf),
@@ -62,11 +59,8 @@ pub struct Ports {
 /// Everything that local mode runs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProcessPlan {
-    /// The manifest's name.
     pub network: String,
-    /// `spec.networkId`.
     pub network_id: String,
-    /// Trust domain of the local CA.
     pub trust_domain: String,
     /// In order of pool, then ordinal.
     pub peers: Vec<PeerProcess>,
@@ -84,12 +78,10 @@ pub struct PeerProcess {
     pub pool: String,
     /// Within its pool, from 0.
     pub ordinal: u32,
-    /// SPIFFE URI for its certificate.
     pub uri: String,
     /// Its folder: `peer.yaml`, `tls/`, `state/`, `peer.log`.
     pub directory: PathBuf,
     pub ports: Ports,
-    /// Its configuration file, complete.
     pub config: ConfigFile,
     /// `spec.bootstrap.addresses`. The configuration has them after the addresses of the network's own first
     /// peers.

@@ -6,7 +6,6 @@ use sorcha_registers::{Declaration, Edit, Role, Roles};
 
 use crate::model::registers::HeldRegister;
 
-/// The hand-over of one register.
 pub(crate) struct Handover<'a> {
     /// The register's present declaration.
     pub(crate) merged: &'a Declaration,

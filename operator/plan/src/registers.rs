@@ -31,7 +31,6 @@ use crate::{denied, names};
 /// A peer that the operator runs, in one of the network's pools.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PoolPeer {
-    /// Its SPIFFE URI.
     pub uri: String,
     pub stage: PeerStage,
     /// It has never run, so it cannot hold a declaration.
@@ -77,11 +76,9 @@ impl RestoreStage {
 /// What one reconcile signs and sends, and the state of the registers before that.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RegistersPlan {
-    /// Declarations to sign and to send.
     pub to_sign: Vec<NextDeclaration>,
     /// Signed declarations, each with the URI of a peer that lacks it.
     pub to_send: Vec<(String, Arc<SignedDeclaration>)>,
-    /// What the operator reports.
     pub state: RegistersState,
 }
 

@@ -31,13 +31,9 @@ pub struct RotatingPeer<'a> {
 /// What a rotation needs next.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RotationState {
-    /// No rotation is under way or due.
     Idle,
-    /// This step can be executed now.
     Due(RotationStep),
-    /// Some peers are not ready for the next step.
     AwaitsPeers {
-        /// The peers that do not answer.
         silent: Vec<String>,
     },
     /// A private register is still declared under the previous root.

@@ -13,7 +13,6 @@ impl Version {
     /// The oldest version that today's peers link with. It links with all earlier ones.
     pub const OLDEST_SUPPORTED: Self = Self { major: 0, minor: 4 };
 
-    /// Reads a version such as `0.4.0`.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let mut numbers = text.split('.');
         Some(Self { major: numbers.next()?.parse().ok()?, minor: numbers.next()?.parse().ok()? })

@@ -17,7 +17,6 @@ use crate::ca::secret::{StoredSecret, is_marked, next_version, text};
 
 /// Bytes of the digest in a pod's annotation: enough to tell two versions apart.
 const DIGEST_BYTES: usize = 8;
-/// Random bytes of a failover key.
 const FAILOVER_KEY_BYTES: usize = 32;
 
 /// The Secret without its keys.

@@ -40,7 +40,6 @@ pub(crate) struct ApplicationCache {
     tokens: Tokens,
 }
 
-/// A Secret that could not be written.
 #[derive(Debug)]
 pub(crate) struct WriteError {
     pub(crate) secret: String,

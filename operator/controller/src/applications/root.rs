@@ -72,7 +72,6 @@ pub(super) fn signer(stored: &StoredSecret) -> Result<ApplicationRoot, String> {
     ApplicationRoot::from_pem(value(FILE_CERTIFICATE)?, value(FILE_KEY)?).map_err(|error| error.to_string())
 }
 
-/// The Secret with a new root.
 pub(super) fn new_secret(scope: &CaScope, plan: &AuthorityPlan, now: Timestamp) -> Result<Secret, CaError> {
     let root = ApplicationRoot::generate(&scope.network, now);
     let root = root.map_err(|error| CaError::NotIssued(error.to_string()))?;

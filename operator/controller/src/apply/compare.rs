@@ -24,7 +24,6 @@ pub(crate) fn digest(object: &Value) -> String {
     digest
 }
 
-/// The object with its own digest as an annotation.
 pub(crate) fn with_digest(object: &Value) -> Value {
     let digest = digest(object);
     let mut object = object.clone();

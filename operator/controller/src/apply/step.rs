@@ -16,7 +16,6 @@ use crate::observe::{CachedClaim, has_served, read_answer};
 /// Longest wait for the deletion of a StatefulSet. Its controller needs milliseconds to orphan the pods (a
 /// guess).
 pub(super) const DELETION_TIMEOUT: Duration = Duration::from_secs(10);
-/// Poll interval while waiting for the deletion.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Deletes a StatefulSet and keeps its pods, and waits until it is gone.

@@ -44,7 +44,6 @@ struct Inner {
     identities: BTreeMap<SecretKey, Arc<Identity>>,
 }
 
-/// Cached roots, pool Secrets and operator identities.
 #[derive(Default)]
 pub(super) struct SecretCache(Mutex<Inner>);
 

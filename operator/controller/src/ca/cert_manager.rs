@@ -28,7 +28,6 @@ use super::{CaError, CaScope};
 const DURATION: &str = "87600h";
 /// Time to wait for an automatic issuer (guess). Later reconciles check slower issuers again.
 const WAIT_MAX: Duration = Duration::from_secs(5);
-/// Poll interval while waiting for the issuer.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// A request still unsigned after this time is replaced, because the cause of its failure may have been
 /// fixed. Guess: long enough for a person to inspect or approve it.
@@ -73,7 +72,6 @@ impl RootRequests {
         Api::namespaced_with(self.client.clone(), namespace, &resource)
     }
 
-    /// Drops the request of a deleted network.
     pub(super) fn forget(&self, namespace: &str, network: &str) {
         let secret = names::authority_secret(network);
         self.pending.lock().retain(|key, _| *key.0 != *namespace || *key.1 != *secret);

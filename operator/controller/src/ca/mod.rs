@@ -36,26 +36,19 @@ use sorcha_pki::Authority;
 /// The network whose certificates are issued.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct CaScope {
-    /// Namespace of its Secrets.
     pub namespace: String,
-    /// `metadata.name`.
     pub network: String,
     /// `metadata.uid` of the manifest, the owner of the pools' Secrets.
     pub uid: Option<String>,
-    /// Labels and annotations for its Secrets.
     pub common_metadata: CommonMetadata,
-    /// Trust domain of its root.
     pub trust_domain: String,
-    /// Network id in its peers' URIs.
     pub network_id: String,
-    /// Names of its pools.
     pub pools: Vec<String>,
     /// The issuer that signs its roots; none if they are self-signed.
     pub issuer: Option<sorcha_crds::Issuer>,
 }
 
 impl CaScope {
-    /// Builds the scope from a validated manifest.
     pub(crate) fn of(namespace: &str, network: &Validated) -> Self {
         Self {
             namespace: namespace.to_owned(),
@@ -78,7 +71,6 @@ impl CaScope {
     }
 }
 
-/// A Secret that was written.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct WrittenSecret {
     pub secret: String,
@@ -89,7 +81,6 @@ pub(crate) struct WrittenSecret {
 /// Why certificates could not be read or issued.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CaError {
-    /// A request failed.
     #[error(transparent)]
     Api(#[from] ApiError),
     /// The Secret has changed since the plan was made. The next reconcile plans again.

@@ -20,9 +20,7 @@ use super::{CaError, CaScope};
 
 /// Largest size of all values of a Secret (`MaxSecretSize` of Kubernetes).
 pub(super) const SECRET_BYTES_MAX: usize = 1024 * 1024;
-/// Suffix of the entry that holds a peer's certificate.
 const CERTIFICATE: &str = ".crt";
-/// Suffix of the entry that holds a peer's private key.
 const KEY: &str = ".key";
 
 /// The cached part of a pool's Secret. It has no private keys.

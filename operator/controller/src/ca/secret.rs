@@ -50,12 +50,10 @@ impl Drop for StoredSecret {
     }
 }
 
-/// Converts text to a Secret value.
 pub(crate) fn text(text: &str) -> ByteString {
     ByteString(text.as_bytes().to_vec())
 }
 
-/// Whether the operator has created an object.
 pub(crate) fn is_own(metadata: &ObjectMeta) -> bool {
     manager_of(metadata).is_some_and(|manager| manager == MANAGER)
 }
@@ -147,7 +145,6 @@ impl SecretPatch {
         self.data.insert(key, value);
     }
 
-    /// Replaces all owners.
     pub(crate) fn set_owners(&mut self, owners: Vec<OwnerReference>) {
         self.metadata.owner_references = Some(owners);
     }
@@ -169,7 +166,6 @@ impl Drop for SecretPatch {
     }
 }
 
-/// Secrets at the API server.
 pub(crate) struct Secrets {
     client: Client,
 }

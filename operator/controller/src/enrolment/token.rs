@@ -12,7 +12,6 @@ use sorcha_service_accounts::Token;
 
 use super::keys::{IssuerKeys, refuse};
 
-/// The pod that a token belongs to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct TokenPod {
     pub(super) namespace: String,
@@ -20,7 +19,6 @@ pub(super) struct TokenPod {
     pub(super) uid: String,
 }
 
-/// How tokens are verified.
 pub(crate) enum TokenVerifier {
     /// By a TokenReview, which needs a permission for the whole cluster.
     Review(Client),

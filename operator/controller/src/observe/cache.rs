@@ -23,9 +23,7 @@ use sorcha_pki::enrolment::NetworkRef;
 pub(crate) struct CachedObject {
     /// [`ANNOTATION_COMMON_METADATA`].
     pub common_metadata: Option<Box<str>>,
-    /// `metadata.uid`.
     pub uid: Box<str>,
-    /// `metadata.resourceVersion`.
     pub resource_version: Box<str>,
     /// uid of its controlling owner.
     pub controller: Option<Box<str>>,
@@ -47,7 +45,6 @@ pub(crate) struct CachedObject {
 /// What the cache keeps of an object besides its metadata.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Content {
-    /// Nothing.
     Metadata,
     Manifest(Arc<StoredManifest>),
     Set(Box<CachedSet>),
@@ -55,11 +52,9 @@ pub(super) enum Content {
     Claim(Box<CachedClaim>),
     /// The name or IP address of the Service's load balancer.
     Service(Option<Box<str>>),
-    /// The gateway's answer to a TLSRoute.
     Route(Option<Box<RouteAnswer>>),
 }
 
-/// A StatefulSet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct CachedSet {
     pub(super) pool: Box<str>,
@@ -83,7 +78,6 @@ pub(super) struct CachedPod {
     pub(super) pod: ObservedPod,
 }
 
-/// A volume claim.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct CachedClaim {
     pub claim: ObservedClaim,
@@ -242,7 +236,6 @@ impl Cache {
         names.collect()
     }
 
-    /// A copy of a network.
     pub(crate) fn network(&self, key: &NetworkRef) -> Option<Network> {
         self.networks.lock().get(key).cloned()
     }

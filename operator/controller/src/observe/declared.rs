@@ -19,7 +19,6 @@ use sorcha_pki::enrolment::NetworkRef;
 
 use crate::queue::Queue;
 
-/// Identifies a `SorchaApplication`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ApplicationRef {
     pub(crate) namespace: String,
@@ -38,7 +37,6 @@ impl fmt::Display for ApplicationRef {
     }
 }
 
-/// A `SorchaApplication`.
 #[derive(Debug, Clone)]
 pub(crate) struct CachedApplication {
     pub(crate) declared: Arc<DeclaredApplication>,
@@ -70,7 +68,6 @@ impl CachedApplication {
     }
 }
 
-/// The network that an application asks for.
 pub(crate) fn network_of(declared: &DeclaredApplication) -> NetworkRef {
     NetworkRef {
         namespace: declared.network_namespace().to_owned(),
@@ -146,7 +143,6 @@ impl DeclaredCache {
         changed
     }
 
-    /// Removes an object, and returns it.
     pub(super) fn remove(&self, key: &ApplicationRef) -> Option<Arc<DeclaredApplication>> {
         let removed = self.objects.lock().remove(key)?;
         self.queue.add(key.clone());

@@ -36,9 +36,7 @@ const STARTING: Duration = Duration::from_secs(30);
 const LASTING: Duration = Duration::from_secs(5);
 /// Maximum number of pods per network whose Events are read.
 const PODS_MAX: usize = 3;
-/// Time for which a StorageClass is cached.
 const CLASS_CACHED: Duration = Duration::from_secs(60);
-/// Maximum number of cached StorageClasses.
 const CLASSES_MAX: usize = 256;
 
 /// Event reasons for a StatefulSet whose controller creates no pods.
@@ -56,7 +54,6 @@ pub(crate) struct Diagnostics {
 
 type Events = ObjectList<Event>;
 
-/// Time of the last occurrence.
 fn last_time(event: &Event) -> Option<Timestamp> {
     let series = event.series.as_ref().and_then(|series| series.last_observed_time.as_ref());
     let single = event.last_timestamp.as_ref().map(|time| time.0);

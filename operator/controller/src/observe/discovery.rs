@@ -10,14 +10,12 @@ use sorcha_operator_plan::exposure::RouteSupport;
 
 use crate::backoff::jittered;
 
-/// Whether the cluster knows a resource.
 pub(super) async fn knows(client: &Client, group: &str, resource: &str) -> Result<bool, ApiError> {
     let what = format!("list resources of {group}");
     let list = none_if_status(404, ask(what, DEADLINE, client.list_api_group_resources(group)).await)?;
     Ok(list.is_some_and(|list| list.resources.iter().any(|it| it.name == resource)))
 }
 
-/// Whether the cluster knows TLSRoutes.
 pub(super) async fn knows_routes(client: &Client) -> Result<bool, ApiError> {
     knows(client, Kind::TlsRoute.api_version(), Kind::TlsRoute.plural()).await
 }

@@ -12,7 +12,6 @@ use sorcha_operator_plan::observed::{ObjectName, ObservedClaim, ObservedPool};
 use super::cache::{CachedClaim, Content, Network};
 
 impl Network {
-    /// Objects that the network owns.
     pub(crate) fn owned(&self, uid: &str) -> Vec<ObjectName> {
         let ours = self.0.iter().filter(|(_, seen)| seen.controller.as_deref() == Some(uid));
         ours.map(|((kind, name), _)| ObjectName { kind: kind.name().to_owned(), name: name.to_string() })
@@ -78,7 +77,6 @@ impl Network {
         })
     }
 
-    /// The peers' volumes.
     pub(crate) fn claims(&self) -> Vec<ObservedClaim> {
         self.cached_claims().map(|seen| seen.claim.clone()).collect()
     }

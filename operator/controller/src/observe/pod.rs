@@ -29,7 +29,6 @@ pub(super) type Set = Object<StatefulSetSpec, StatefulSetStatus>;
 pub(super) type Pod = Object<PodSpec, PodStatus>;
 pub(super) type Claim = Object<PersistentVolumeClaimSpec, PersistentVolumeClaimStatus>;
 
-/// Label with the revision of a pod's template.
 const LABEL_REVISION: &str = "controller-revision-hash";
 
 /// The kubelet's reasons for a pod of which some part is not ready (pkg/kubelet/status/generate.go).

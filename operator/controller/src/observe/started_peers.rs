@@ -24,7 +24,6 @@ impl StartedPeers {
         self.0.lock().insert(network.clone(), BTreeSet::new())
     }
 
-    /// Forgets a network that was deleted.
     pub(crate) fn forget(&self, network: &NetworkRef) {
         self.0.lock().remove(network);
     }

@@ -56,7 +56,6 @@ fn watch_config() -> Config {
 #[derive(Clone)]
 pub(crate) struct Watches {
     pub client: Client,
-    /// Stores the watched objects.
     pub cache: Arc<Cache>,
     pub nodes: Arc<NodeCache>,
     pub declared: Arc<DeclaredCache>,
@@ -65,7 +64,6 @@ pub(crate) struct Watches {
     pub started: Arc<StartedPeers>,
     /// Receives the networks that have changed.
     pub queue: Arc<Queue<NetworkRef>>,
-    /// Records the states of the watches.
     pub sources: Arc<WatchStates>,
 }
 

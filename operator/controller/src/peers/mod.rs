@@ -57,7 +57,6 @@ impl Peers {
         }
     }
 
-    /// Reads a peer's report.
     pub(crate) async fn report(
         &self,
         scope: &CaScope,
@@ -110,7 +109,6 @@ impl Peers {
         Ok(DrainResponse { reason: printable(&answer.reason), ..answer })
     }
 
-    /// Cancels the drain of a peer.
     pub(crate) async fn resume(
         &self,
         scope: &CaScope,
@@ -122,7 +120,6 @@ impl Peers {
         read_report(peer, &answer.await?)
     }
 
-    /// Connections that are open.
     #[cfg(test)]
     pub(crate) fn connections(&self) -> usize {
         self.connections.count()

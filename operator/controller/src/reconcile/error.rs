@@ -14,22 +14,16 @@ use crate::ca::CaError;
 /// What ended a reconcile early.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ReconcileError {
-    /// Objects were not read or applied.
     #[error(transparent)]
     Apply(#[from] ApplyError),
-    /// Certificates were not read or issued.
     #[error(transparent)]
     Certificates(#[from] CaError),
-    /// A peer did not answer, or refused.
     #[error(transparent)]
     Peer(#[from] PeerError),
-    /// The status was not written.
     #[error(transparent)]
     Report(ApiError),
-    /// The plan is inconsistent, which is a bug.
     #[error("the plan is inconsistent, which is a bug of sorcha-operator: {0}")]
     Inconsistent(String),
-    /// The reconcile panicked, which is a bug.
     #[error("the reconcile panicked, which is a bug of sorcha-operator; standard error says where")]
     Panicked,
 }
@@ -53,7 +47,6 @@ impl ReconcileError {
         }
     }
 
-    /// The error for the network's status.
     pub(super) fn to_failure(&self) -> FailureReason {
         let reason = match self {
             Self::Apply(ApplyError::Api(ApiError::Answered { reason, .. }))
@@ -63,7 +56,6 @@ impl ReconcileError {
         FailureReason { reason: reason.to_owned(), message: error_chain(self) }
     }
 
-    /// The stage that failed, for metrics.
     pub(crate) fn stage(&self) -> &'static str {
         match self {
             Self::Apply(_) => "apply",

@@ -55,26 +55,18 @@ struct NetworkState {
 pub(crate) struct Context {
     pub(crate) client: kube::Client,
     pub(crate) objects: Objects,
-    /// Objects that watches have reported.
     pub(crate) cache: Arc<Cache>,
     pub(crate) nodes: Arc<NodeCache>,
     /// The declared applications, which take their verdicts from the plans.
     pub(crate) declared: Arc<DeclaredCache>,
-    /// Peers that the watch of pods has seen start.
     pub(crate) started: Arc<StartedPeers>,
-    /// Which watches work.
     pub(crate) sources: Arc<WatchStates>,
-    /// Reads Events and StorageClasses to explain failures.
     pub(crate) diagnostics: Diagnostics,
     pub(crate) authorities: Arc<Authorities>,
-    /// The Secrets for applications.
     pub(crate) applications: Applications,
-    /// The writers of backups.
     pub(crate) backups: Backups,
-    /// Calls to peers.
     pub(crate) peers: Peers,
     pub(crate) reporter: Reporter,
-    /// Settings from the command line.
     pub(crate) options: Arc<Options>,
     /// Whether the cluster assigns user and group ids to pods.
     pub(crate) assigns_ids: bool,
@@ -86,7 +78,6 @@ pub(crate) struct Reconciler {
     states: Mutex<HashMap<NetworkRef, (NetworkState, Memory)>>,
 }
 
-/// The result of a reconcile.
 #[derive(Debug)]
 pub(crate) struct Outcome {
     /// When to reconcile again; none if the network is gone.
@@ -100,21 +91,16 @@ pub(crate) struct Outcome {
 /// Values of one network for metrics.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct NetworkMetrics {
-    /// Peers that the manifest asks for.
     pub(crate) wanted: u32,
-    /// Peers that are ready.
     pub(crate) ready: u32,
     /// Earliest expiry of a certificate, in milliseconds since the Unix epoch.
     pub(crate) certificate_end_unix_ms: Option<i64>,
     /// Expiry of the signing root, in milliseconds since the Unix epoch.
     pub(crate) authority_end_unix_ms: Option<i64>,
-    /// The root is being rotated.
     pub(crate) is_authority_changing: bool,
     /// Conditions by type, and whether they are true.
     pub(crate) conditions: Vec<(String, bool)>,
-    /// `status.partners`.
     pub(crate) partners: Vec<PartnerStatus>,
-    /// `status.problems`.
     pub(crate) problems: Vec<ProblemStatus>,
     /// When the last complete backup began, in milliseconds since the Unix epoch.
     pub(crate) backup_completed_unix_ms: Option<i64>,
@@ -132,7 +118,6 @@ impl NetworkMetrics {
 }
 
 impl Reconciler {
-    /// Starts without state for any network.
     pub(crate) fn new(context: Context) -> Self {
         Self { context, states: Mutex::default() }
     }

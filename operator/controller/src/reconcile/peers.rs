@@ -29,7 +29,6 @@ pub(super) async fn collect_reports(peers: &Peers, scope: &CaScope, observed: &m
     }
 }
 
-/// Tells a peer to drain, and returns its answer.
 pub(super) async fn drain_peer(
     peers: &Peers,
     scope: &CaScope,

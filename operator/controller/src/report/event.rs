@@ -50,16 +50,13 @@ impl Reporter {
     }
 }
 
-/// Records the Events of one network.
 pub(crate) struct NetworkEvents<'a> {
     pub reporter: &'a Reporter,
     pub key: &'a NetworkRef,
-    /// `metadata.uid` of the network's manifest.
     pub uid: &'a str,
 }
 
 impl NetworkEvents<'_> {
-    /// Records an Event of the type `Normal`.
     pub(crate) async fn record_normal(&self, reason: &str, message: &str) {
         self.record(&Note { is_warning: false, reason: reason.to_owned(), note: message.to_owned() }).await;
     }

@@ -18,7 +18,6 @@ use super::workload;
 use crate::PROGRAM;
 use crate::cluster::Cluster;
 
-/// Name of the volume with the projected token.
 const VOLUME: &str = "sorcha-token";
 /// Validity of the token. The kubelet replaces it after 80 % of that; a stolen one works until it ends, even
 /// without its pod.

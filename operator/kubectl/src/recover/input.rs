@@ -15,7 +15,6 @@ use super::objects::name_of;
 /// restored object at once.
 const RESTORED_METADATA: [&str; 4] = ["name", "namespace", "labels", "annotations"];
 
-/// The content of the files.
 #[derive(Default)]
 pub(super) struct RecoveryFiles {
     pub(super) network: Option<Value>,

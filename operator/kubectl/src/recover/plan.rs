@@ -18,7 +18,6 @@ use super::step::{ANNOTATION_RECOVERING, RecoveryStep};
 use super::survey::{Survey, list_referenced_secrets, name_copy};
 use super::volumes::{VolumeInventory, VolumePlan, volume_of};
 
-/// What a recovery will do.
 #[derive(Default)]
 pub(super) struct RecoveryPlan {
     pub(super) network: String,

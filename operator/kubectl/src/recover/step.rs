@@ -19,7 +19,6 @@ use crate::cluster::Cluster;
 pub(super) const ANNOTATION_RECOVERING: &str = "sorcha.org/recovering";
 const ANNOTATION_LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
-/// One change to the cluster.
 pub(super) enum RecoveryStep {
     CreateNamespace(Value),
     /// Sets the reclaim policy of these volumes to `Retain`.
@@ -86,7 +85,6 @@ impl fmt::Display for RecoveryStep {
     }
 }
 
-/// Executes the steps for one network.
 pub(super) struct StepRunner<'a> {
     pub(super) cluster: &'a Cluster,
     pub(super) network: &'a str,

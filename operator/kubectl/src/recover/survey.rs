@@ -52,7 +52,6 @@ impl Survey {
         Ok(Self { network, stored, lacks_namespace, trust_bundle, secrets, peers })
     }
 
-    /// The Secret with the CA.
     pub(super) fn authority(&self) -> Option<&Value> {
         self.secrets.get(&names::authority_secret(&self.network.name))
     }

@@ -24,13 +24,11 @@ const ANNOTATION_RECOVERED: &str = "sorcha.org/recovered";
 #[derive(Debug, Clone)]
 pub(super) struct Rebinding {
     pub(super) volume: Value,
-    /// The claim to create.
     pub(super) claim: Value,
     /// The claim that has this name now.
     pub(super) replaced_claim: Option<Value>,
 }
 
-/// What to do with the volumes.
 #[derive(Debug, Default)]
 pub(super) struct VolumePlan {
     pub(super) rebindings: Vec<Rebinding>,

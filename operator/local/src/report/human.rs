@@ -242,7 +242,6 @@ fn some(names: &[String]) -> String {
     if names.len() > 5 { format!("{shown} and {} more", names.len() - 5) } else { shown }
 }
 
-/// Quotes a path for the shell.
 fn quoted(path: &Path) -> String {
     shell_word(&path.display().to_string())
 }

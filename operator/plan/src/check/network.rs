@@ -77,7 +77,6 @@ impl<'a> Check<'a> {
             || self.of_kind(kind).iter().any(|object| text(object, "/metadata/name") == name)
     }
 
-    /// Reports each rule that does not hold for an object.
     fn require(&mut self, object: &Value, rules: impl IntoIterator<Item = Rule>) {
         let broken = rules.into_iter().filter(|(holds, _)| !holds);
         self.found.extend(broken.map(|(_, message)| Inconsistency::new(name(object), message)));

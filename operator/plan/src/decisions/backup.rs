@@ -42,7 +42,6 @@ pub struct BackupPlan {
 /// A certificate for the writer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CertificateOrder {
-    /// Its SPIFFE URI.
     pub uri: String,
     /// The earliest allowed start of its validity, in milliseconds since the Unix epoch. Earlier ones are
     /// revoked.

@@ -15,10 +15,8 @@ use crate::model::step::RotationStep;
 use crate::names::ANNOTATION_ROTATE_WITHOUT;
 use crate::rotation::{self, RotatingPeer, RotationState};
 
-/// Maximum number of peers named in a condition.
 const NAMED_MAX: usize = 3;
 
-/// Returns the next rotation step and the finding to report.
 pub(crate) fn decide(
     network: &Validated,
     observed: &ObservedNetwork,

@@ -19,7 +19,6 @@ use crate::model::step::Step;
 use crate::names;
 use crate::wording::{count_peers, in_parentheses, without_full_stop};
 
-/// Time to the next reconcile while peers are drained.
 const REQUEUE_AFTER: Duration = Duration::from_secs(2);
 /// Maximum number of drain calls in one reconcile; later reconciles handle the rest (a guess).
 const DRAINS_MAX: usize = 64;

@@ -17,7 +17,6 @@ use crate::sha256;
 /// Every peer must have been ready this long before one moves, in milliseconds (a guess: longer than the
 /// pause between the drains of two nodes).
 const SETTLED_MS: i64 = 60 * 1000;
-/// Length of the digest of the free nodes, in hex characters.
 const DIGEST_CHARACTERS: usize = 16;
 
 /// At most one move. The caller makes sure that no rollout is under way.

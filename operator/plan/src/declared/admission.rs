@@ -31,7 +31,6 @@ const ENTRY_BYTES_MAX: usize = 4096;
 /// Spaces by which the list indents each line of an entry.
 const ENTRY_INDENT: usize = 4;
 
-/// The result for all declared applications of a network.
 #[derive(Debug, Default)]
 pub(crate) struct Admission {
     /// The admitted applications as entries of `spec.applications`, sorted by name.

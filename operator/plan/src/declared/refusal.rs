@@ -15,26 +15,44 @@ const PATTERNS_SHOWN_MAX: usize = 16;
 /// Why a declared application gets no rights.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Refusal {
-    /// The object is wrong.
     Invalid(Vec<Problem>),
-    /// The operator does not watch the namespace of the network.
     NamespaceNotWatched,
     /// The network does not exist, or has no grant for the namespace. The team cannot tell which.
     NoGrant,
     /// The namespace has grants only in other pools.
-    PoolNotGranted { asked: String, granted: BTreeSet<String> },
+    PoolNotGranted {
+        asked: String,
+        granted: BTreeSet<String>,
+    },
     /// No granted pattern covers a register of this field.
-    RegisterNotGranted { field: &'static str, asked: String, granted: BTreeSet<String> },
+    RegisterNotGranted {
+        field: &'static str,
+        asked: String,
+        granted: BTreeSet<String>,
+    },
     /// The application asks for more submissions per second than the grants allow.
-    RateNotGranted { asked: i32, granted: i32 },
+    RateNotGranted {
+        asked: i32,
+        granted: i32,
+    },
     /// Another application of the pool has the ServiceAccount.
-    ServiceAccountInUse { application: String },
+    ServiceAccountInUse {
+        application: String,
+    },
     /// The application's entry in the peers' list would be too large.
-    TooLarge { bytes: usize, bytes_max: usize },
+    TooLarge {
+        bytes: usize,
+        bytes_max: usize,
+    },
     /// The namespace has as many applications as its grants allow.
-    NamespaceFull { applications_max: usize },
+    NamespaceFull {
+        applications_max: usize,
+    },
     /// The peers' list has no room.
-    NetworkFull { applications_max: usize, bytes_max: usize },
+    NetworkFull {
+        applications_max: usize,
+        bytes_max: usize,
+    },
 }
 
 impl Refusal {

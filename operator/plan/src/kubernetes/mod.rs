@@ -30,7 +30,6 @@ use crate::names;
 pub struct Objects {
     /// Objects of the network as a whole. A held network has only these, with the ConfigMaps of its pools.
     pub shared: Vec<Value>,
-    /// Objects of each pool.
     pub pools: Vec<PoolObjects>,
     /// Planned objects whose names are taken by objects of another owner. [`Objects::to_json`] leaves them
     /// out.
@@ -44,7 +43,6 @@ pub struct PoolObjects {
     /// The ConfigMap with the peers' configuration file, the Services, their routes, and the NetworkPolicy
     /// for applications.
     pub referenced: Vec<Value>,
-    /// The StatefulSet that runs the pool's peers.
     pub stateful_set: Value,
 }
 
@@ -176,7 +174,6 @@ fn metadata(name: &str, network: &Validated, observed: &ObservedNetwork) -> Valu
     metadata
 }
 
-/// The metadata of an object that belongs to a pool.
 fn pool_metadata(name: &str, network: &Validated, observed: &ObservedNetwork, pool: &Pool) -> Value {
     let mut metadata = metadata(name, network, observed);
     metadata["labels"] = json!(names::pool_labels(&network.name, &pool.name));

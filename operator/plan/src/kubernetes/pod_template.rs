@@ -23,18 +23,14 @@ use crate::version::Version;
 const CPU_REQUEST: &str = "50m";
 /// Default memory request of a peer: twice the 64 MiB target for a peer in a network of 1,000 (a guess).
 const MEMORY_REQUEST: &str = "128Mi";
-/// Mount path of the configuration file.
 const CONFIG_DIRECTORY: &str = "/etc/sorcha";
-/// Mount path of the peer's persistent volume.
 pub(super) const STATE_DIRECTORY: &str = "/var/lib/sorcha";
 /// Mount path of the certificates, or of what a peer needs to enrol.
 pub(super) const TLS_DIRECTORY: &str = "/run/sorcha/tls";
 /// Folder of the certificates of a peer that enrols itself: on its volume, so that it can start without the
 /// operator.
 pub(super) const OWN_TLS_DIRECTORY: &str = "/var/lib/sorcha/tls";
-/// Mount path of the credentials for the proxy.
 pub(super) const PROXY_DIRECTORY: &str = "/run/sorcha/proxy";
-/// Mount path of the directory for applications.
 pub(super) const APPLICATIONS_DIRECTORY: &str = "/run/sorcha/applications";
 /// Validity of a pod's enrolment token, in seconds. The kubelet replaces it after 80 % of that.
 const TOKEN_SECONDS: u32 = 3600;
@@ -110,12 +106,10 @@ pub(super) fn container_security() -> Value {
     })
 }
 
-/// The image of the peer's container in a pod template.
 pub(crate) fn image_of(template: &Value) -> Option<&str> {
     container_of(template)?["image"].as_str()
 }
 
-/// The peer's container in a pod template.
 pub(super) fn container_of(template: &Value) -> Option<&Value> {
     let lists = ["containers", "initContainers"].map(|kind| template["spec"][kind].as_array());
     let mut containers = lists.into_iter().flatten().flatten();

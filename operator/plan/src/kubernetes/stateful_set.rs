@@ -38,7 +38,6 @@ pub(super) fn build(
     json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": metadata, "spec": spec})
 }
 
-/// The immutable fields of the spec.
 pub(crate) fn immutable(network: &Validated, pool: &Pool) -> Value {
     let labels = names::pool_selector(&network.name, &pool.name);
     let mut claim = json!({

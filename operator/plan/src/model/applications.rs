@@ -29,14 +29,12 @@ pub struct ObservedApplications {
 /// The Secret with the root for applications and its key.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum ApplicationRootSecret {
-    /// It does not exist.
     #[default]
     Absent,
     /// It can sign.
     Usable {
         /// The roots that applications must trust, as PEM: this one, and the next while it is being replaced.
         bundle: String,
-        /// End of its validity.
         not_after_unix_ms: i64,
     },
     /// It exists but cannot sign, for this reason. It is not overwritten.
@@ -70,7 +68,6 @@ impl ObservedDirectory {
 pub struct ObservedServerCertificate {
     /// Its DNS names and IP addresses.
     pub names: BTreeSet<String>,
-    /// End of its validity.
     pub not_after_unix_ms: i64,
     /// The root that signs now has issued it.
     pub is_of_root: bool,

@@ -22,7 +22,6 @@ pub struct WriterReport {
     pub location: String,
     /// The backup has all that the network held at this time, as far as the source knows.
     pub completed_unix_ms: Option<i64>,
-    /// Why the last run failed.
     pub fault: Option<String>,
     /// That fault is only the wait of a restore for roots.
     pub awaits_roots: bool,
@@ -63,7 +62,6 @@ pub enum RestorePhase {
     Waiting,
     /// The declarations of private registers are restored, and the transactions follow.
     Running,
-    /// It has ended.
     Done,
 }
 
@@ -72,9 +70,7 @@ pub enum RestorePhase {
 pub struct BackupRoot {
     /// SHA-256 of its DER, hex, as the operator has computed it.
     pub fingerprint: String,
-    /// The trust domain that it certifies.
     pub trust_domain: String,
-    /// The certificate.
     pub pem: String,
 }
 
@@ -101,9 +97,7 @@ pub struct ObservedBackup {
 /// The content of the writer's Secret.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WriterCertificate {
-    /// Start of the certificate's validity.
     pub not_before_unix_ms: i64,
-    /// End of its validity.
     pub not_after_unix_ms: i64,
     /// `ca.crt`, whose first root has signed it.
     pub bundle: String,
@@ -171,7 +165,6 @@ impl<'a> WantedBackup<'a> {
         self.spec.to.is_none() && self.spec.claim_name.is_none()
     }
 
-    /// The greatest age of the last backup, in milliseconds.
     pub(crate) fn age_max_ms(&self) -> u64 {
         INTERVALS_MAX * self.spec.every.milliseconds().unwrap_or_default() + AGE_SLACK_MS
     }

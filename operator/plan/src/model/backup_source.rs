@@ -39,7 +39,6 @@ impl<'a> SourcePeer<'a> {
         Self { name: names::peer(&network.name, &pool.name, ordinal), pool, ordinal }
     }
 
-    /// Whether the manifest asks for this peer.
     pub(crate) fn is_wanted(&self) -> bool {
         self.ordinal < self.pool.peers()
     }
@@ -70,7 +69,6 @@ impl<'a> SourcePeer<'a> {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct SourceRecord {
-    /// Name of the source.
     pub peer: String,
     /// The manifest's preferred source when this record was written.
     pub preferred: String,

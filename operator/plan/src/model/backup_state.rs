@@ -17,7 +17,6 @@ pub struct BackupState<'a> {
     pub(crate) wanted: WantedBackup<'a>,
     /// The source: the preferred peer, or the substitute that the writer has moved to.
     pub(crate) peer: SourcePeer<'a>,
-    /// The source's pod.
     pub(crate) pod: Option<&'a ObservedPod>,
     /// The source's own report.
     pub(crate) source: Option<&'a ObservedPeer>,

@@ -10,7 +10,6 @@ use crate::model::observed::ObservedPod;
 /// With fewer peers, a peer that is down leaves no two peers that could compare their stores.
 const PEERS_TO_SPARE_ONE: usize = 3;
 
-/// The state of a network's copies.
 pub(crate) struct Copies<'a> {
     members: &'a Members<'a>,
     /// The peers that keep the network from being whole.

@@ -7,7 +7,6 @@ use sorcha_crds::{Expose, Pool};
 
 use crate::names::{self, PORT_PEER};
 
-/// `kind` of a peer's route.
 pub(crate) const ROUTE_KIND: &str = "TLSRoute";
 /// The default of `expose.gateway.sourceRanges`: the networks in which clusters have their pods and nodes
 /// (RFC 1918, RFC 6598, RFC 4193).
@@ -17,7 +16,6 @@ const PRIVATE_NETWORKS: [&str; 5] =
 /// What the cluster's load balancers and gateways report.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ObservedExposure {
-    /// Whether the operator can use TLSRoutes.
     pub route_support: RouteSupport,
     /// By TLSRoute: the gateway's answer to its newest form. A route without an answer has no entry.
     pub routes: BTreeMap<String, RouteAnswer>,
@@ -52,9 +50,7 @@ pub enum RouteSupport {
     Unknown,
     /// The cluster lacks the definition, or has only earlier versions of it.
     Missing,
-    /// The operator may not list them.
     Forbidden,
-    /// It can use them.
     Available,
 }
 

@@ -36,7 +36,6 @@ pub enum FindingKind {
     Warning,
 }
 
-/// What a person should do.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct NextStep {
     words: String,

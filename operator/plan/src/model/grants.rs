@@ -28,7 +28,6 @@ pub fn has_grant(spec: &SorchaPeerNetworkSpec, namespace: &str) -> bool {
     !granted_pools(spec, namespace).is_empty()
 }
 
-/// The grants of one namespace in one pool.
 pub(crate) struct NamespaceGrants<'a> {
     spec: &'a SorchaPeerNetworkSpec,
     namespace: &'a str,

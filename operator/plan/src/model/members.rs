@@ -39,14 +39,12 @@ pub(crate) struct Member<'a> {
     pub(crate) is_outdated: bool,
 }
 
-/// All peers.
 #[derive(Debug, Clone)]
 pub(crate) struct Members<'a> {
     /// By pool, first those of the manifest in its order, then by ordinal.
     pub(crate) all: Vec<Member<'a>>,
     /// Number of wanted peers that answer.
     answering: usize,
-    /// A wanted peer does not answer.
     has_silent_peer: bool,
     /// By pool: replicas that its StatefulSet has or needs ([`set_size`]).
     sizes: BTreeMap<&'a str, u32>,
@@ -219,7 +217,6 @@ impl<'a> Members<'a> {
     }
 }
 
-/// Why a peer is not healthy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct HealthProblem {
     /// The rest of a sentence that begins with the peer's name.
@@ -287,7 +284,6 @@ impl<'a> Member<'a> {
         since.map_or(0, |since| now_unix_ms.saturating_sub(since))
     }
 
-    /// Age of its pod, in milliseconds.
     pub(crate) fn age_ms(&self, now_unix_ms: i64) -> i64 {
         self.pod.map_or(0, |pod| now_unix_ms.saturating_sub(pod.created_unix_ms))
     }

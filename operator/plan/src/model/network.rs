@@ -15,7 +15,6 @@ const GRACE_SECONDS: u64 = 5;
 /// The last line of a certificate in PEM.
 const PEM_END: &str = "-----END CERTIFICATE-----";
 
-/// Grace period of the pods, in seconds.
 pub(crate) fn grace_seconds(spec: &SorchaPeerNetworkSpec) -> u64 {
     spec.shutdown.deadline.milliseconds().unwrap_or_default().div_ceil(1000) + GRACE_SECONDS
 }
@@ -23,7 +22,6 @@ pub(crate) fn grace_seconds(spec: &SorchaPeerNetworkSpec) -> u64 {
 /// A manifest whose values have been checked. Only validation makes one.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Validated {
-    /// `metadata.name`.
     pub name: String,
     /// `metadata.namespace`, if the manifest has one.
     pub namespace: Option<String>,
@@ -39,9 +37,7 @@ pub struct Validated {
     pub network_id: String,
     /// The default pool, then those of `spec.pools` in their order.
     pub pools: Vec<Pool>,
-    /// `spec.shutdown.deadline` in milliseconds.
     pub shutdown_deadline_ms: u64,
-    /// `spec.shutdown.drainDeadline` in milliseconds.
     pub drain_deadline_ms: u64,
     /// The whole spec, for all other fields.
     pub spec: SorchaPeerNetworkSpec,

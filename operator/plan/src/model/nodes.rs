@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde_json::Value;
 
-/// Label of a node with its host name.
 pub(crate) const LABEL_HOSTNAME: &str = "kubernetes.io/hostname";
 /// Label of a node in a cloud, and of its pods.
 pub(crate) const LABEL_ZONE: &str = "topology.kubernetes.io/zone";
@@ -71,7 +70,6 @@ impl ObservedNode {
         self.labels.get(LABEL_ZONE).map(String::as_str)
     }
 
-    /// Whether it is ready and not cordoned.
     pub(crate) fn is_in_service(&self) -> bool {
         !self.is_cordoned && self.outage.is_none()
     }

@@ -5,14 +5,12 @@
 pub struct ObjectName {
     /// Such as `StatefulSet`.
     pub kind: String,
-    /// `metadata.name`.
     pub name: String,
 }
 
 /// An object under a planned name that the network does not own.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ForeignObject {
-    /// Kind and name.
     pub object: ObjectName,
     /// Its owner, by owner references and labels.
     pub owner: ForeignOwner,
@@ -41,10 +39,8 @@ impl std::fmt::Display for ForeignOwner {
 /// An object that the API server refused.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RefusedObject {
-    /// Kind and name.
     pub object: ObjectName,
     /// `Invalid`, `Forbidden`, ...
     pub reason: String,
-    /// The API server's error message.
     pub message: String,
 }

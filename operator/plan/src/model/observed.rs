@@ -38,9 +38,7 @@ const CLAIM_BEFORE_POD_MS: i64 = 2_000;
 /// The observed state of a network in its cluster.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct ObservedNetwork {
-    /// Namespace of its objects.
     pub namespace: String,
-    /// When this was observed.
     pub now_unix_ms: i64,
     /// Image of new pools whose manifest names none.
     pub image_default: String,
@@ -132,9 +130,7 @@ pub struct ObservedPool {
     pub uid: Option<String>,
     /// `metadata.resourceVersion` of the StatefulSet.
     pub version: String,
-    /// When the StatefulSet was created.
     pub created_unix_ms: i64,
-    /// `spec.replicas`.
     pub replicas: u32,
     /// [`crate::names::ANNOTATION_STOPPED`]: peers below this ordinal may have stopped without handing over
     /// their transactions.
@@ -173,7 +169,6 @@ pub struct RenderedPool {
     /// an image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image_default: Option<String>,
-    /// The pod template.
     pub template: Value,
     /// `peer.yaml`.
     pub config: String,
@@ -188,11 +183,8 @@ pub struct RenderedPool {
 pub struct ObservedPod {
     /// `<network>-<pool>-<ordinal>`, also the peer's name.
     pub name: String,
-    /// `metadata.uid`.
     pub uid: String,
-    /// When it was created.
     pub created_unix_ms: i64,
-    /// It is being deleted.
     pub is_terminating: bool,
     /// End of the grace period of its deletion (`metadata.deletionTimestamp`).
     pub ends_unix_ms: Option<i64>,
@@ -226,7 +218,6 @@ pub struct ObservedPod {
     /// The peer's startup probe may have succeeded in this pod. The probe fails until the peer's local API
     /// serves, so if this is false, the peer has accepted no transaction.
     pub has_served: bool,
-    /// Image of the peer's container.
     pub image: Option<String>,
     /// Its IP address; none before it has one.
     pub address: Option<IpAddr>,
@@ -244,7 +235,6 @@ pub struct ObservedPod {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ObservedApplication {
     pub is_ready: bool,
-    /// One of them has been restarted in this pod.
     pub has_restarted: bool,
     /// Why one of them does not run.
     pub trouble: Option<FailureReason>,
@@ -254,7 +244,6 @@ pub struct ObservedApplication {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FaultyContainer {
     pub name: String,
-    /// It was last killed for lack of memory.
     pub is_out_of_memory: bool,
 }
 
@@ -292,9 +281,7 @@ pub struct ObservedPeer {
     /// Program and version.
     pub software: String,
     pub state: PeerState,
-    /// Number of peers that it knows.
     pub peers_known: u32,
-    /// Number of peers that it is linked to.
     pub peers_linked: u32,
     /// Number of transactions that no other peer is known to hold.
     pub outbox: u64,
@@ -303,7 +290,6 @@ pub struct ObservedPeer {
     pub quarantined_origins: Vec<String>,
     /// It has no backlog to fetch from its neighbours. Before version 0.5, only open registers count.
     pub is_caught_up: bool,
-    /// Why its store fails.
     pub store_fault: Option<String>,
     /// SHA-256 of the configuration file in use, hex.
     pub config_digest: String,
@@ -317,7 +303,6 @@ pub struct ObservedPeer {
     pub issuer: String,
     /// SHA-256 of the roots of the peers that it is linked to, hex.
     pub link_roots: Vec<String>,
-    /// Why its last reload was refused.
     pub reload_fault: Option<String>,
     /// That fault is a failed renewal of its certificate.
     pub is_renewal_failing: bool,
@@ -342,7 +327,6 @@ pub struct ObservedPeer {
 }
 
 impl ObservedPeer {
-    /// What it reports about the partner with this trust domain.
     pub(crate) fn partner(&self, trust_domain: &str) -> Option<&ObservedPartner> {
         self.partners.iter().find(|partner| partner.trust_domain == trust_domain)
     }
@@ -356,7 +340,6 @@ impl ObservedPeer {
 /// An answer of `Operate.Drain`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ObservedDrain {
-    /// When the drain began.
     pub since_unix_ms: i64,
     /// The peer leaves for good. Otherwise it is drained before it is restarted.
     pub is_leaving: bool,
@@ -371,17 +354,13 @@ pub struct ObservedDrain {
 pub struct ObservedClaim {
     /// `state-<peer>`.
     pub name: String,
-    /// Pool of its peer.
     pub pool: String,
-    /// Ordinal of its peer.
     pub ordinal: u32,
     /// `spec.resources.requests.storage`.
     pub requested: String,
     /// `status.capacity.storage`; none until it is bound.
     pub capacity: Option<String>,
-    /// `spec.storageClassName`.
     pub class: Option<String>,
-    /// `spec.volumeName`.
     pub volume: Option<String>,
     /// The nodes that can mount its volume; none if that is unknown.
     pub volume_nodes: Option<NodeSelector>,
@@ -397,7 +376,6 @@ pub struct ObservedClaim {
     pub is_unused: bool,
     /// [`crate::names::ANNOTATION_UNUSED`].
     pub unused_at_version: Option<String>,
-    /// When it was created.
     pub created_unix_ms: i64,
     /// `allowVolumeExpansion` of its class; none if unknown.
     pub can_grow: Option<bool>,
@@ -432,7 +410,6 @@ pub enum RootSecret {
     /// It does not exist, and is to be created.
     #[default]
     Absent,
-    /// It can sign.
     Usable(Box<SigningRoot>),
     /// It exists but cannot sign, for this reason. It is not overwritten.
     Unusable(String),
@@ -460,13 +437,10 @@ pub struct SigningRoot {
     pub root: String,
     /// SHA-256 of the next root (DER), hex; empty unless one is announced.
     pub next_root: String,
-    /// Start of its validity.
     pub not_before_unix_ms: i64,
-    /// End of its validity.
     pub not_after_unix_ms: i64,
     /// The operator created this root, and rotates it before it expires.
     pub is_own: bool,
-    /// State of its rotation.
     pub change: RootChange,
     /// The last [`crate::names::ANNOTATION_ROTATE`] that led to a rotation.
     pub answered_request: String,
@@ -497,7 +471,6 @@ impl SigningRoot {
 /// State of the rotation of a root.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub enum RootChange {
-    /// No rotation is under way.
     #[default]
     None,
     /// Peers learn to trust the next root, which signs nothing yet.
@@ -512,9 +485,7 @@ pub enum RootChange {
 /// One certificate in a Secret.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ObservedCertificate {
-    /// Start of its validity.
     pub not_before_unix_ms: i64,
-    /// End of its validity.
     pub not_after_unix_ms: i64,
     /// Its identity, root and key are the right ones for the peer.
     pub is_usable: bool,

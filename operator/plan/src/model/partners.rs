@@ -3,9 +3,7 @@
 /// The other peers of a peer's own trust domain.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct OwnPeers {
-    /// How many it knows.
     pub known: u32,
-    /// How many it is linked to.
     pub linked: u32,
     /// How many answer, or have no link and no failed dial.
     pub reachable: u32,
@@ -18,7 +16,6 @@ pub struct OwnPeers {
 /// One partner, as one peer sees it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ObservedPartner {
-    /// Its trust domain.
     pub trust_domain: String,
     /// One of its peers is linked and answers.
     pub is_linked: bool,

@@ -23,7 +23,6 @@ macro_rules! reasons {
                 }
             }
 
-            /// The code of a problem with this cause.
             pub(crate) fn code(&self) -> Code {
                 match self {
                     Self::Kubernetes(_) => Code::NetworkDegraded,

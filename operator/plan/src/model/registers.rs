@@ -19,9 +19,7 @@ const PROBLEMS_SHOWN_MAX: usize = 8;
 /// A peer's answer to `Operate.ReportRegisters`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RegistersAnswer {
-    /// What it holds.
     Report(PeerRegisters),
-    /// It did not answer.
     Silent,
 }
 
@@ -63,7 +61,6 @@ pub struct HeldRegister {
 /// A declaration that the operator has signed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VerifiedDeclaration {
-    /// The declaration with its signature.
     pub signed: Arc<SignedDeclaration>,
     /// Its certificate is of the root that signs now.
     pub is_of_signing_root: bool,
@@ -125,7 +122,6 @@ impl RegisterProblem {
         }
     }
 
-    /// Adds the next step to the facts of such a problem.
     pub(crate) fn to_finding(self, facts: &str, is_local: bool) -> Finding {
         let advise = |step: &str| Finding::degraded(self.reason().clone(), facts, step);
         match self {

@@ -40,10 +40,15 @@ pub enum Step {
     },
     /// Before the objects: look for a volume claim that was not observed, and stop the reconcile if it
     /// exists.
-    ConfirmGone { claim: String },
+    ConfirmGone {
+        claim: String,
+    },
     /// Before the objects: set or remove [`crate::names::LABEL_PEER_READY`]. If this fails, the reconcile
     /// goes on.
-    LabelPod { pod: String, is_peer_ready: bool },
+    LabelPod {
+        pod: String,
+        is_peer_ready: bool,
+    },
     /// Set [`crate::names::LABEL_COPY`]. It follows the objects, so that the budget expects every pod that it
     /// counts. If this fails, the reconcile goes on.
     LabelCopy {
@@ -52,7 +57,10 @@ pub enum Step {
         uid: String,
     },
     /// Set or remove [`crate::names::ANNOTATION_MOVED`].
-    MarkMoved { claim: String, free_nodes: Option<String> },
+    MarkMoved {
+        claim: String,
+        free_nodes: Option<String>,
+    },
     /// Record on a volume claim that no peer has used it ([`crate::names::ANNOTATION_UNUSED`]).
     MarkUnused {
         claim: String,
@@ -76,7 +84,6 @@ pub enum Step {
     /// minute anyway.
     RefreshApplications {
         pod: String,
-        /// The digest of the directory.
         digest: String,
     },
     /// Tell a peer to accept no more transactions and to hand over what it holds to peers that stay.
@@ -87,7 +94,6 @@ pub enum Step {
         /// It leaves for good. Otherwise it is drained before it is restarted.
         leave: bool,
     },
-    /// Cancel the drain of a peer.
     Resume(PeerAddress),
     /// Delete a pod, so that its StatefulSet creates it again.
     ReplacePod {
@@ -126,13 +132,10 @@ impl Step {
 /// The address and identity of a peer that is called on its TLS port.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerAddress {
-    /// Name of its pod, also the peer's name.
     pub pod: String,
     /// Uid of its pod. A new pod of the same name knows nothing of the requests sent to this one.
     pub pod_uid: String,
-    /// Its SPIFFE URI, which its certificate must carry.
     pub uri: String,
-    /// Its pod's address.
     pub address: IpAddr,
 }
 

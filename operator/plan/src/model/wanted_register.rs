@@ -12,7 +12,6 @@ use crate::names;
 /// Longest retention of a register: 36,500 days, as the field's description says.
 const RETENTION_AGE_MS_MAX: u64 = 36_500 * 24 * 60 * 60 * 1000;
 
-/// A register as the manifest asks for it.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct WantedRegister {
     /// `<trust domain>/<name>`.
@@ -100,7 +99,6 @@ pub(crate) fn find_mistaken_names(network: &Validated) -> Vec<Problem> {
     refusals
 }
 
-/// Everything that is wrong with `spec.registers`.
 pub(crate) fn problems(network: &Validated) -> Vec<Problem> {
     let mut problems = Vec::new();
     if network.spec.registers.is_empty() {

@@ -24,7 +24,6 @@ pub struct PartnersState {
     pub faults: Vec<Finding>,
 }
 
-/// The state of one partner.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum LinkState {
     Linked,

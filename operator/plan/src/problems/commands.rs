@@ -20,7 +20,6 @@ pub enum CommandStyle {
     Cluster { namespace: String, network: String },
     /// With `sorcha-peer --peer`.
     Local {
-        /// The path of `sorcha-peer`.
         program: String,
         /// The network's state directory.
         directory: String,

@@ -22,11 +22,9 @@ const CAUSED_BY_CHANGES: [Code; 3] = [Code::PeerAway, Code::PeerDrained, Code::N
 /// What is known of the problems of one peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PeerAnswer {
-    /// The peer has sent its problems.
     List(PeerProblems),
     /// The peer answers without a list, because it has not checked for problems yet.
     NoList,
-    /// The peer has not answered.
     Silence,
 }
 

@@ -11,9 +11,7 @@ use crate::model::step::Step;
 pub enum Comparison {
     /// All fields that the operator owns are as planned.
     Same,
-    /// The object must be changed.
     Differs,
-    /// The object must be created.
     Missing,
     /// The object belongs to this other owner, and is never changed.
     Foreign(ForeignOwner),
@@ -61,9 +59,7 @@ pub trait Cluster {
     /// Asks whether the API server would refuse a StatefulSet if it had this name. Changes nothing.
     async fn dry_run(&mut self, set: &Value, name: &str) -> Result<Option<RefusedObject>, Self::Error>;
 
-    /// Creates or changes an object.
     async fn apply(&mut self, object: &Value, exists: bool) -> Result<ApplyReply, Self::Error>;
 
-    /// Sends the request of one step.
     async fn send(&mut self, step: &Step) -> Result<StepReply, Self::Error>;
 }

@@ -43,9 +43,7 @@ pub enum SecretGroup {
 /// The result of writing a group of Secrets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SecretsReply {
-    /// All were as planned.
     Unchanged,
-    /// Some were written.
     Written,
     /// Some cannot be written. The reason was added to the observed network.
     Refused,
@@ -85,7 +83,6 @@ pub enum Failure<E> {
     Invalid(Invalid),
     /// The plan contradicts itself, which is a bug. No status was written.
     Inconsistent(Inconsistency),
-    /// A request has failed.
     Request(E),
 }
 

@@ -16,9 +16,7 @@ use crate::sha256;
 /// Conditions that describe objects which the operator applies, and so say nothing about a change that waits.
 const OF_APPLIED_OBJECTS: [&str; 4] = ["BackedUp", "Restored", "Exposed", "PartnersLinked"];
 
-/// The spec that the operator last applied.
 pub(super) struct AppliedSpec {
-    /// `status.appliedDigest`.
     pub(super) digest: String,
     /// The manifest has changed since.
     pub(super) is_outdated: bool,

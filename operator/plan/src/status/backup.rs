@@ -32,7 +32,6 @@ const IF_THIS_LASTS: &str = "If this lasts, read the log of the backup";
 /// Findings that one message spells out.
 const FINDINGS_SHOWN_MAX: usize = 3;
 
-/// The conditions, by type.
 pub(super) fn assess(
     state: &BackupState<'_>,
     before: Option<&SorchaPeerNetworkStatus>,
@@ -127,7 +126,6 @@ fn settings_untried(state: &BackupState<'_>) -> Verdict {
     unknown_because(finding.with_step(read_log(state, IF_THIS_LASTS)))
 }
 
-/// The condition for a report with problems.
 fn not_whole(state: &BackupState<'_>, report: &WriterReport) -> Verdict {
     if let Some(problem) = report.problems.iter().find(|problem| problem.kind == FOREIGN_WRITER) {
         let advice = "To only read this backup, move it from spec.backup.to to spec.backup.restore.from.";

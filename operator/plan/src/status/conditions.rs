@@ -8,7 +8,6 @@ use crate::model::finding::Finding;
 /// Longest message of a condition, in bytes. Kubernetes allows 32,768, which is too long to read.
 const MESSAGE_BYTES_MAX: usize = 4096;
 
-/// Status, reason and message of a condition.
 pub(super) struct Verdict {
     status: &'static str,
     reason: String,

@@ -8,7 +8,6 @@ use super::backup::PASSING;
 /// An Event.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Note {
-    /// Its type is Warning, not Normal.
     pub is_warning: bool,
     /// In CamelCase.
     pub reason: String,

@@ -20,14 +20,12 @@ const STARTING_MS: i64 = 2 * 60 * 1000;
 /// the kubelet takes a second or two).
 const ENDING_MS: i64 = 30 * 1000;
 
-/// The part of a pod that fails.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum PodPart {
     Peer,
     Application,
 }
 
-/// Why one pod is not ready.
 struct PodFault<'a> {
     pod: &'a str,
     part: PodPart,

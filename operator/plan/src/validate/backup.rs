@@ -12,7 +12,6 @@ use crate::names;
 
 const PATH: &str = "spec.backup";
 
-/// Everything that is wrong with the backup.
 pub(super) fn problems(network: &Validated) -> Vec<Problem> {
     let Some(backup) = &network.spec.backup else { return Vec::new() };
     let mut problems: Vec<Problem> = location_problem(network, backup).into_iter().collect();

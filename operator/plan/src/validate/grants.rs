@@ -4,7 +4,6 @@ use sorcha_crds::{Problem, SorchaPeerNetworkSpec};
 
 use crate::model::grants::NAMESPACE_PLACEHOLDER;
 
-/// Everything that is wrong with the granted registers.
 pub(super) fn problems(spec: &SorchaPeerNetworkSpec) -> Vec<Problem> {
     let mut problems = Vec::new();
     for (index, grant) in spec.application_grants.iter().enumerate() {

@@ -11,7 +11,6 @@ use crate::model::wanted_register;
 use crate::permissions::PermissionCheck;
 use crate::{denied, names};
 
-/// Each refused value, with the step that cures it.
 pub(super) fn find(network: &Validated) -> Vec<Problem> {
     let mut refusals = denied::find_mistaken_names(network);
     refusals.extend(wanted_register::find_mistaken_names(network));

@@ -10,7 +10,6 @@ use crate::{denied, names};
 /// Maximum number of peers in a network, across all pools.
 const PEERS_MAX: u64 = 10_000;
 
-/// Everything that breaks a rule.
 pub(super) fn problems(spec: &SorchaPeerNetworkSpec) -> Vec<Problem> {
     let mut problems: Vec<Problem> = forgetting(spec).into_iter().collect();
     let pools = pools(spec);

@@ -15,9 +15,7 @@ use crate::peers::Identity;
 pub struct NetworkMembers {
     /// The operator's identity, with which the peers are called.
     pub identity: Arc<Identity>,
-    /// How the commands in next steps reach its peers.
     pub commands: CommandStyle,
-    /// The status of its manifest.
     pub status: SorchaPeerNetworkStatus,
     pub peers: Vec<NetworkMember>,
 }
@@ -25,9 +23,7 @@ pub struct NetworkMembers {
 /// A peer of a network.
 #[derive(Debug, Clone)]
 pub struct NetworkMember {
-    /// Name of its pool.
     pub pool: String,
-    /// Name, URI and address.
     pub peer: PeerAddress,
     /// Port of its TLS address; none while it does not run.
     pub port: Option<u16>,
@@ -38,9 +34,7 @@ pub struct NetworkMember {
 /// Finds networks and their peers.
 #[tonic::async_trait]
 pub trait NetworkSource: Send + Sync + 'static {
-    /// Lists all networks.
     async fn list(&self) -> Result<Vec<NetworkRef>, DashboardError>;
 
-    /// Finds a network with its peers.
     async fn find(&self, network: &NetworkRef) -> Result<NetworkMembers, DashboardError>;
 }

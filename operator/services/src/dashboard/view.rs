@@ -60,7 +60,6 @@ impl Poll {
         is_under_way || self.began.elapsed() < AGE_MAX + AGE_MAX_PER_PEER * self.members.peers.len() as u32
     }
 
-    /// The last known problems of each peer.
     fn collect_problems(&self) -> PeerAnswers {
         let answers = self.answers.lock();
         let peers = self.members.peers.iter().map(|NetworkMember { peer, .. }| {

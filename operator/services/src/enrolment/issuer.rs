@@ -34,7 +34,6 @@ const BURST: u32 = 30;
 /// Time until an address may send another request. Each costs the API server five reads.
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// The client of a connection.
 #[derive(Debug, Clone)]
 pub(super) struct Caller {
     pub(super) source: IpAddr,
@@ -50,7 +49,6 @@ pub(super) struct CertificateIssuer {
     limiter: Mutex<RateLimiter>,
 }
 
-/// An issued certificate, with the values for the log.
 struct IssuedCertificate {
     response: EnrolResponse,
     uri: SpiffeId,
@@ -181,7 +179,6 @@ impl CertificateIssuer {
         Ok(IssuedCertificate { response, uri, expires: issue.not_after.min(signer.authority.not_after()) })
     }
 
-    /// The manifest of the network that a connection is for.
     pub(super) async fn network(&self, place: &NetworkRef) -> Result<Validated, Refusal> {
         let network = self.source.network(place).await?;
         network.ok_or_else(|| Refusal::NoNetwork(place.to_string()))

@@ -11,12 +11,9 @@ use tokio::time::Instant;
 /// soonest is evicted.
 const ADDRESSES_MAX: usize = 8_192;
 
-/// A rate limit for each address.
 #[derive(Debug)]
 pub(super) struct RateLimiter {
-    /// Number of requests allowed in a burst.
     burst: u32,
-    /// Time until one more request is allowed.
     interval: Duration,
     by_address: HashMap<IpAddr, RateLimit>,
 }

@@ -164,7 +164,6 @@ impl EndpointCache {
     }
 }
 
-/// The service of one connection.
 struct EnrolmentService {
     issuer: Arc<CertificateIssuer>,
     caller: Caller,

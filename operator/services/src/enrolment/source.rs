@@ -25,7 +25,6 @@ pub trait IdentitySource: Send + Sync + 'static {
     /// The manifest of a network; none if it does not exist or is not valid.
     async fn network(&self, place: &NetworkRef) -> Result<Option<Validated>, Refusal>;
 
-    /// The network's certificate authority.
     async fn signer(
         &self,
         place: &NetworkRef,

@@ -40,7 +40,6 @@ struct CachedConnection {
     used: Instant,
 }
 
-/// URI and address of a peer.
 type ConnectionKey = (String, SocketAddr);
 
 /// Connections to peers, each used for several calls.

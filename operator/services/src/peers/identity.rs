@@ -8,7 +8,6 @@ use sorcha_pki::{IssuedCertificate, SpiffeId};
 
 /// `spiffe://<trust domain>/<network id>/operator` with its key, held in memory only.
 pub struct Identity {
-    /// The URI in the certificate.
     pub uri: SpiffeId,
     pub(crate) issued: IssuedCertificate,
     /// The roots (PEM) that issued the peers' certificates.
@@ -16,7 +15,6 @@ pub struct Identity {
     /// The retired roots and those of a restored backup (PEM), under which the operator may have signed
     /// declarations.
     pub retired_pem: String,
-    /// When it has to be replaced.
     pub renew_at: Timestamp,
     pub(crate) client: Arc<ClientConfig>,
 }

@@ -40,7 +40,6 @@ const PAGES_MAX: usize = REGISTERS_MAX / 32 + 1;
 /// The result of one pass.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RegistersOutcome {
-    /// The state after the pass.
     pub state: RegistersState,
     /// The declarations that were signed and reached a peer, each as a sentence.
     pub changes: Vec<String>,
@@ -118,7 +117,6 @@ impl Declarer {
     }
 }
 
-/// One pass over one network.
 struct Pass<'a> {
     declarer: &'a Declarer,
     identity: &'a Arc<Identity>,
