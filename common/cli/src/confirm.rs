@@ -73,8 +73,7 @@ impl ConfirmArgs {
     }
 
     /// As [`Self::confirm`], for an effect that took requests to work out. If they failed, a dry run fails
-    /// too. A real run goes on, because the server checks the change itself, and an older server may lack
-    /// those requests.
+    /// too. A real run goes on, because the server checks the change itself.
     pub fn confirm_if_known(
         self,
         console: &mut Console<'_>,

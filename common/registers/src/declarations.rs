@@ -119,14 +119,6 @@ impl Declarations {
         &self.kept
     }
 
-    /// Whether a role rests on a declaration of a removed owner. Peers of version 0.1.0 follow only once an
-    /// owner has signed again.
-    pub fn needs_signature(&self) -> bool {
-        let Resolution { merged, of_owners } = &self.resolution;
-        let differs = |signed: &Arc<Declaration>, role| !signed.with_role(role).eq(merged.with_role(role));
-        of_owners.as_ref().is_none_or(|signed| Role::ALL.into_iter().any(|role| differs(signed, role)))
-    }
-
     /// Whether this peer trusts an owner without the declaration that appointed it. Members that do not know
     /// that owner refuse what this peer passes on, so it asks for the declarations even of a member whose
     /// digest is equal.

@@ -180,8 +180,8 @@ impl PendingRemovals {
     }
 
     /// What an owner has to sign now, for [`Edit::cutoffs`](crate::Edit::cutoffs). A removal becomes final
-    /// when no peer is awaited. Until then a higher number is signed too, because peers before 0.3.0 read no
-    /// reports.
+    /// when no peer is awaited. Until then a higher number is signed too, because the reports are unsigned,
+    /// and a declaration is proof for every member.
     pub fn cutoffs_to_sign(&self, declaration: &Declaration) -> BTreeMap<String, Cutoff> {
         let cutoff_of = |writer: &str| {
             let last_valid = self.last_valid(declaration, writer);

@@ -145,18 +145,6 @@ pub fn is_dns_label(text: &str) -> bool {
     text.len() <= 63 && is_lower_case_name(text, "-")
 }
 
-/// Reads an IP address. An IPv6 address may be in brackets.
-pub fn parse_ip(text: &str) -> Result<IpAddr, ValueError> {
-    let plain = plain_letters(text);
-    let written = plain.trim();
-    let inside = written.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
-    let read = match inside {
-        Some(inside) => inside.parse::<Ipv6Addr>().ok().map(IpAddr::V6),
-        None => written.parse().ok(),
-    };
-    read.ok_or_else(|| ValueError::new(text, "an IP address", "write it as 192.0.2.7 or 2001:db8::7"))
-}
-
 /// Whether a text can only be meant as an address or a network, right or mistyped: `10.0.0.0/8`,
 /// `192.0.2.300`, `10.0.0`, `2001:db8:::1`. The name of a peer may hold digits and dots, but does not look
 /// like one.

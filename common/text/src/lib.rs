@@ -29,7 +29,7 @@ pub mod yaml;
 /// travels with the root, and a program that does not know the label does not trust the root at all.
 pub const RESTRICTED_ROOT_LABEL: &str = "RESTRICTED CERTIFICATE";
 
-pub use address::{HostPort, looks_like_address, parse_host_port, parse_ip, parse_listen_address};
+pub use address::{HostPort, looks_like_address, parse_host_port, parse_listen_address};
 pub use boolean::parse_boolean;
 pub use doubts::{
     banned_name_refusal, bare_number_refusal, held_labels_refusal, is_doubtful_shortening, origin_refusal,

@@ -423,7 +423,7 @@ impl Reader {
     }
 
     /// Whether a transaction is neither acknowledged nor erased. An erased transaction is skipped, because
-    /// the client libraries of earlier releases would wait for its body.
+    /// it has no body to process.
     fn needs_delivery(&self, stored: &StoredTransaction, store: &dyn StoreView) -> bool {
         !self.cursor.as_ref().is_some_and(|cursor| cursor.has_acknowledged(stored, store))
             && !is_erased(store, stored)

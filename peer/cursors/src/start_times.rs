@@ -8,10 +8,6 @@
 //! The replica lists acknowledged sequence numbers by stream. It stores a start time as the range `time..` of
 //! a reserved stream. A merge takes the union, and so keeps the earliest time. The time for a private
 //! register is sent only to that register's members, like all its streams.
-//!
-//! The times must not become a field of their own while keepers of version 0.2.0 are supported. Such a keeper
-//! passes every stream on, but drops unknown fields. A keeper that learned of a cursor through it would lack
-//! the times, and report a false gap.
 
 use std::collections::BTreeMap;
 

@@ -226,8 +226,8 @@ fn read_record(record: v1::SignedRecord) -> Result<SignedRecord, FrameError> {
     })
 }
 
-/// Converts a relayed record of a third peer. One with an invalid address is skipped: earlier versions relay
-/// such records, and the other records of the frame are valid.
+/// Converts a relayed record of a third peer. One with an invalid address is skipped, because the sender may
+/// have it from its store, and the other records of the frame are valid.
 fn relayed_record(record: v1::SignedRecord) -> Option<Result<Arc<SignedRecord>, FrameError>> {
     match read_record(record) {
         Ok(record) if check_addresses(&record).is_err() => None,

@@ -18,8 +18,8 @@ use crate::fields::{at_most, exactly};
 
 /// The names of an application and of its cursor, and a separator.
 const NAME_BYTES_MAX: usize = 127;
-/// How many streams (series of numbers of one start of a peer) of a cursor the peers before 0.4.0 remember.
-/// They would take minutes to load many more, so older streams go into a denser field that they ignore.
+/// How many streams of a cursor are stored in the plain field. Older streams go into a denser field
+/// (failover.proto).
 const PLAIN_STREAMS_MAX: usize = 8_192;
 
 /// The message for a frame, without the hash of the settings.

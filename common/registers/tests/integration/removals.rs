@@ -33,7 +33,6 @@ fn a_removal_that_was_stored_in_time_holds_and_voids_nothing() {
     let stored_in_time = member(&[&founded(), &late, &without_alice]);
     assert_eq!(names(stored_in_time.merged(), Role::Member), ["bob"]);
     assert!(stored_in_time.merged().last_valid(&uri("will")) > Some(LATE));
-    assert!(stored_in_time.needs_signature());
 
     let mut other = member(&[&founded(), &without_alice]);
     assert!(matches!(other.admit(signed(&late), Provenance::Peer), Admission::Refused(_)));
@@ -67,7 +66,6 @@ fn one_change_undoes_a_late_removal() {
     let mut member = member(&[&founded(), &late, &without_alice]);
     change(&mut member, "bob", "will", WRITER);
     assert_eq!(names(member.merged(), Role::Writer), ["bob", "will"]);
-    assert!(!member.needs_signature());
 }
 
 #[test]

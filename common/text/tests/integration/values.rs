@@ -7,8 +7,7 @@ use sorcha_text::environment::{clean_value, split_list, without_comment};
 use sorcha_text::size::parse_thousandths;
 use sorcha_text::{
     clean_token, format_duration, format_size, format_time, looks_like_address, parse_boolean,
-    parse_duration, parse_host_port, parse_ip, parse_network, parse_size, parse_time, plain_letters,
-    read_yaml,
+    parse_duration, parse_host_port, parse_network, parse_size, parse_time, plain_letters, read_yaml,
 };
 
 #[test]
@@ -255,7 +254,6 @@ fn networks_are_addresses_with_a_length() {
         let error = parse_network(text).expect_err(text).to_string();
         assert!(error.ends_with("write it as 192.0.2.7, 10.0.0.0/8 or 2001:db8::/32"), "{error}");
     }
-    assert!(parse_ip("[192.0.2.7]").is_err());
 }
 
 #[test]

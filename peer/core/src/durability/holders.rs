@@ -25,7 +25,7 @@ const EVICTION_SCAN_MAX: usize = 32;
 /// frame. Guess: less than one disk write.
 const ASK_AFTER: Duration = Duration::from_millis(2);
 /// Initial backoff between queries about one transaction; it doubles up to `ASK_AGAIN_MAX`. A peer that is
-/// writing the transaction answers again when it is durable, but older versions do not. Guess: one disk
+/// writing the transaction answers again when it is durable, but one that lacks it does not. Guess: one disk
 /// write.
 const ASK_AGAIN_MIN: Duration = Duration::from_millis(10);
 /// Replaces `ASK_AGAIN_MIN` while several callers wait. Other peers then commit in groups, and earlier

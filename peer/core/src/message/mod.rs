@@ -290,7 +290,7 @@ pub struct Hello {
     pub traversal: bool,
     /// The open registers that the sender holds.
     pub holds: OpenRegisters,
-    /// The sender lacks a required part of the protocol, as releases before 0.4.0 do.
+    /// The sender lacks a required part of the protocol.
     pub is_too_old: bool,
     /// The sender has a configured address, and offers to spread the transactions of peers on thin lines.
     pub is_hub: bool,

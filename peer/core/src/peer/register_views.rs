@@ -133,7 +133,6 @@ impl<'a> RegisterViews<'a> {
             declaration: declaration.clone(),
             signed: declarations.current().into_iter().map(|current| current.signed).collect(),
             for_claim: if register.is_owner { declaration.clone() } else { declarations.for_claim() },
-            needs_signature: declarations.needs_signature(),
             offered: register.offers().cloned().collect(),
             is_member: register.is_member,
             participation: ctx.registers.participation(&id),

@@ -32,9 +32,9 @@ pub enum Distance {
 pub struct KnownHolder {
     /// SPIFFE URI.
     pub uri: String,
-    /// What the peer has announced about its retention. Older records lack this field.
+    /// What the peer has announced about its retention. Old stored records lack this field.
     pub keeping: Option<Keeping>,
-    /// The peer's store is lost with its machine. Unlike `keeping`, this is known of all linked peers.
+    /// The peer's store is lost with its machine.
     pub is_volatile: bool,
     /// The peer holds only some of the open registers.
     pub is_partial: bool,

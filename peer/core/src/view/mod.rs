@@ -222,9 +222,6 @@ pub struct RegisterView {
     /// The declaration on which this peer would base a claim to the register's ownership. It differs from
     /// `declaration` if this peer and another owner have removed each other.
     pub for_claim: Arc<Declaration>,
-    /// Whether some role was granted by a declaration of a removed owner. Peers of version 0.1.0 accept that
-    /// role only once an owner has signed again.
-    pub needs_signature: bool,
     /// The declarations that this peer follows only if its administrator consents: claims to the register's
     /// ownership, and the declaration of another register with the same name.
     pub offered: Vec<Arc<SignedDeclaration>>,

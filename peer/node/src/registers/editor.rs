@@ -30,8 +30,10 @@ use crate::handle::{NameGuard, NodeHandle};
 /// for a person to wait).
 const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a change waits for the answers of linked members. Guess: a few round trips.
-pub(super) const LINKED_MEMBERS_TIMEOUT: Duration = Duration::from_secs(2);
+const LINKED_MEMBERS_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Short, because each creation of a register waits for answers.
+const ANSWER_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Changes the private registers of a running peer.
 #[derive(Debug, Clone, Copy)]
@@ -68,7 +70,11 @@ impl<'a> RegisterEditor<'a> {
             }
         };
         if !removed_writers.is_empty() {
-            self.wait_for_reports(&name, &removed_writers).await?;
+            let own = self.node.identity().uri.as_str();
+            let has_reports = |view: &RegisterView| {
+                !view.is_member || !removed_writers.iter().any(|writer| expects_report(view, own, writer))
+            };
+            self.wait_for_members(&name, has_reports).await?;
             let force = matches!(change, RegisterChange::Remove { force: true, .. });
             self.lock(&name).await?.finish_removals(&removed_writers, force).await?;
         }
@@ -92,18 +98,21 @@ impl<'a> RegisterEditor<'a> {
             .map_err(|error| RegisterError::Invalid(error.to_string()))
     }
 
-    /// Gives the linked members a moment to report on these removed writers.
-    async fn wait_for_reports(self, name: &str, writers: &[String]) -> Result<(), RegisterError> {
-        let own = self.node.identity().uri.as_str();
+    /// Gives the linked members a moment to answer: reads the register until it `has_answers`, or the time is
+    /// up.
+    pub(super) async fn wait_for_members(
+        self,
+        name: &str,
+        has_answers: impl Fn(&RegisterView) -> bool,
+    ) -> Result<RegisterView, RegisterError> {
         let began = Instant::now();
-        while began.elapsed() < LINKED_MEMBERS_TIMEOUT
-            && let Some(view) = self.node.registers().find(name.to_owned()).await?
-            && view.is_member
-            && writers.iter().any(|writer| expects_report(&view, own, writer))
-        {
-            sleep(POLL_INTERVAL).await;
+        loop {
+            let view = self.node.registers().find(name.to_owned()).await?.ok_or_else(|| not_found(name))?;
+            if has_answers(&view) || began.elapsed() >= LINKED_MEMBERS_TIMEOUT {
+                return Ok(view);
+            }
+            sleep(ANSWER_POLL_INTERVAL).await;
         }
-        Ok(())
     }
 
     /// Waits for other changes of the register with this full name, and reads it.

@@ -197,8 +197,7 @@ impl DeclarationRules {
         }
         edit.cutoffs = view.removals.cutoffs_to_sign(&view.declaration);
         edit.members.retain(|peer, _| peer == own || !self.shut_out.ends_roles(&view.declaration, peer));
-        (edit.changes(&view.declaration) || view.needs_signature || self.must_sign_again(&view.signed))
-            .then_some(edit)
+        (edit.changes(&view.declaration) || self.must_sign_again(&view.signed)).then_some(edit)
     }
 
     /// Whether an edit could void transactions that a restore has left in the backup. A ban or a

@@ -79,7 +79,6 @@ fn a_network_that_runs_twice_is_noticed_whichever_processes_started_later() {
         world.run_until((20 + seed) * SECOND);
         world.set_partition(Partition::none());
         world.run_until((120 + seed) * SECOND);
-        // An operator before 0.4.0 recognises a displaced peer by these words.
         let mut warnings = (0..4).filter_map(|peer| status(&world, peer).duplicate);
         assert!(
             warnings.any(|warning| warning.is_displaced && warning.fact.contains("that started later")),

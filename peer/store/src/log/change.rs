@@ -322,8 +322,7 @@ pub(crate) struct LossRecord {
 }
 
 impl From<LossRecord> for Change {
-    // Losses travel as a field of `Restore`, because version 0.2.0 ignores an unknown field but would take an
-    // unknown kind of change for damage.
+    // Store format 7 has no kind of change for losses, so they are a field of `Restore`.
     fn from(losses: LossRecord) -> Self {
         Self::Restore(Box::new(Summary { losses: Some(losses), ..Summary::default() }))
     }

@@ -212,7 +212,7 @@ impl Trimming {
             return Some(pass);
         }
         while let Some(id) = self.due.pop_first() {
-            if let Some(age) = find_trimming_age(id, links, ctx)
+            if let Some(age) = find_trimming_age(id, ctx)
                 && let Some(session) =
                     choose_link(|session, ctx| is_full_member(session, id, ctx), links, ctx)
             {
@@ -278,7 +278,7 @@ impl Trimming {
             missing.extend(unconfirmed);
         }
         pass.missing.take_if(|missing| missing.len() > MISSING_MAX);
-        let age = find_trimming_age(pass.register, links, ctx).filter(|_| is_full && !confirmed.is_empty());
+        let age = find_trimming_age(pass.register, ctx).filter(|_| is_full && !confirmed.is_empty());
         let cutoff = age.and_then(|age| may_trim_before(age, ctx.time_bounds()));
         let Some(cutoff) = cutoff else { return ctx.wake_at(Timer::Trim, ctx.now.time) };
         // The store looks at every transaction before this time, so the time is no later than the page's end.
@@ -307,18 +307,8 @@ impl Trimming {
 }
 
 /// The age at which this peer trims a register; `None` if it does not.
-///
-/// It does not while a member has a version that announces no retention. Rounds with such a member cover the
-/// whole register, and would bring the deleted transactions back again and again.
-fn find_trimming_age(id: RegisterId, links: &Links, ctx: &Context) -> Option<Duration> {
-    let register = ctx.registers.get(&id)?;
-    let age = ctx.config.keeping().shortened_age(register.retention.age)?;
-    let is_outdated = |peer: &PeerId| {
-        let linked = links.active_link_to(peer).map(|session| &session.holder);
-        linked.or_else(|| ctx.holders.get(peer)).is_some_and(|holder| holder.keeping.is_none())
-            && !ctx.erasures.confirmation_of(&id, peer).has_left()
-    };
-    (!register.members.iter().any(is_outdated)).then_some(age)
+fn find_trimming_age(id: RegisterId, ctx: &Context) -> Option<Duration> {
+    ctx.config.keeping().shortened_age(ctx.registers.get(&id)?.retention.age)
 }
 
 /// Whether the remote peer takes part in a register, and its copies count as a delivery.

@@ -227,7 +227,6 @@ impl RivalWatch {
         let mine = format_addresses(addresses);
         let there = format_addresses(there);
         let is_displaced = *theirs > incarnation;
-        // The Kubernetes operator before 0.4.0 looks for the words "that started later".
         let when = if is_displaced { "later" } else { "earlier" };
         let fact = format!(
             "two processes run as {uri}: this one, at {mine}, and one at {there} that started {when}"

@@ -20,9 +20,7 @@ pub(crate) fn connect_through(
     peer: PeerId,
 ) -> Result<(TunnelStream, SegmentBuffer), &'static str> {
     if !link.is_offered() {
-        return Err(
-            "the link to the relay is itself relayed, or the relay runs an old version that forwards nothing",
-        );
+        return Err("the link to the relay is itself relayed, or the relay forwards nothing");
     }
     open_endpoint(link, Leg::new(link), Some(Step::Connect(Bytes::copy_from_slice(peer.as_bytes()))))
 }

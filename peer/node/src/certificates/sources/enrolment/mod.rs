@@ -209,7 +209,6 @@ impl Enrolment {
                 }
                 Err(error) => {
                     let (text, max) = if is_usable {
-                        // Operators before 0.4.0 recognise this error by the words "is not renewed".
                         (format!("the certificate is not renewed ({why}): {error}"), BACKOFF_MAX)
                     } else {
                         let text =
