@@ -18,7 +18,7 @@ use crate::link_counters::LinkCounters;
 use crate::metrics::Metrics;
 use crate::network::channel::{Channel, Topic};
 use crate::network::error::PeerError;
-use crate::network::messages::{Choice, Note, NoteContent};
+use crate::network::messages::{Choice, Head, Note, NoteContent};
 use crate::network::notes::{NoteEntry, Notes};
 use crate::network::peer_api::PeerApi;
 use crate::network::view::PeerView;
@@ -120,8 +120,17 @@ impl Bridge {
     /// Whether a home may publish. A peer that was restored may lack the choice that has made a public
     /// register private.
     pub(crate) fn may_publish(&self, channel: &Channel) -> bool {
-        let is_stated = self.config.sharing.public.iter().any(|listed| listed.id == channel.register);
-        channel.is_private() || is_stated || *self.is_plan_complete.borrow()
+        channel.is_private() || self.is_listed_as_public(&channel.register) || *self.is_plan_complete.borrow()
+    }
+
+    /// Whether the setting `registers` has this register.
+    pub(crate) fn is_listed_as_public(&self, id: &str) -> bool {
+        self.config.sharing.public.iter().any(|listed| listed.id == id)
+    }
+
+    /// The latest note of a home, also if the home has ended it.
+    pub(crate) fn head_note(&self, channel: &Channel, home: &str) -> Option<Head> {
+        self.notes.borrow().head(channel, home).map(|(_, head)| head.clone())
     }
 
     /// Whether a register outside the plan is a copy. Its record is consulted only if the bridge has never
@@ -194,7 +203,13 @@ impl Bridge {
     /// Publishes a note of this bridge as it is.
     pub(crate) async fn publish_again(&self, channel: &Channel, note: Note) -> Result<(), PeerError> {
         self.peer.send(channel, Topic::Notes, &note).await?;
-        self.remember_note(channel, note);
+        // The note counts now, and not only when the peer delivers it.
+        let view = self.view();
+        let now = now_unix_ms();
+        let channel = channel.clone();
+        let origin = view.uri.clone();
+        let entry = NoteEntry { channel, origin, note, published_unix_ms: now, received_unix_ms: now };
+        self.notes.send_if_modified(|notes| notes.insert(entry, &view.uri));
         Ok(())
     }
 
@@ -204,16 +219,6 @@ impl Bridge {
             return Ok(());
         }
         self.publish_note(&Channel::open(&pseudonym(id)), NoteContent::Choice(Choice::Unshare)).await
-    }
-
-    /// Makes a note of this bridge count now, and not only when the peer delivers it.
-    pub(crate) fn remember_note(&self, channel: &Channel, note: Note) {
-        let view = self.view();
-        let now = now_unix_ms();
-        let channel = channel.clone();
-        let origin = view.uri.clone();
-        let entry = NoteEntry { channel, origin, note, published_unix_ms: now, received_unix_ms: now };
-        self.notes.send_if_modified(|notes| notes.insert(entry, &view.uri));
     }
 
     pub(crate) fn with_planner<T>(&self, work: impl FnOnce(&Planner<'_>) -> T) -> T {

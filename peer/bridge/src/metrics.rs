@@ -4,8 +4,8 @@
 use prometheus::{IntCounter, IntCounterVec, IntGaugeVec};
 use sorcha_metrics::{MetricInfo, MetricRegistry, ProcessMetrics};
 
+use crate::network::messages::Stage;
 use crate::registers::status::{RegisterStatus, State};
-use crate::registers::submissions::SubmissionState;
 
 pub(crate) struct Metrics {
     registry: MetricRegistry,
@@ -77,6 +77,11 @@ impl Default for Metrics {
     }
 }
 
+/// The name of a variant in lower case.
+fn to_label(variant: impl std::fmt::Debug) -> String {
+    format!("{variant:?}").to_lowercase()
+}
+
 impl Metrics {
     /// Names, types and meanings.
     pub(crate) fn list(&self) -> Vec<MetricInfo> {
@@ -101,8 +106,9 @@ impl Metrics {
         }
         for register in registers {
             let id = register.id.as_str();
-            let role = format!("{:?}", register.role).to_lowercase();
-            self.dockets.with_label_values(&[id, &role]).set(register.dockets.cast_signed());
+            self.dockets
+                .with_label_values(&[id, &to_label(register.role)])
+                .set(register.dockets.cast_signed());
             self.behind.with_label_values(&[id]).set(register.behind.cast_signed());
             self.failed.with_label_values(&[id]).set(i64::from(register.state == State::Failed));
             self.unheard.with_label_values(&[id]).set(i64::from(register.state == State::Unheard));
@@ -114,10 +120,10 @@ impl Metrics {
             for copy in &register.copies {
                 self.copy_behind.with_label_values(&[id, &copy.peer]).set(copy.behind.cast_signed());
             }
-            for state in SubmissionState::ALL {
+            for state in [Stage::Sent, Stage::Arrived, Stage::Accepted, Stage::Refused] {
                 let count =
                     register.submissions.iter().filter(|submission| submission.state == state).count();
-                self.submissions.with_label_values(&[id, state.as_str()]).set(count as i64);
+                self.submissions.with_label_values(&[id, &to_label(state)]).set(count as i64);
             }
         }
         self.registry.encode()

@@ -42,7 +42,7 @@ pub(crate) struct SavedPage {
     pub(crate) next: Option<u64>,
 }
 
-/// Returns what the user is told. The home's publisher does the work.
+/// The home's publisher does the work.
 pub(crate) async fn recover(
     supervisor: &Supervisor,
     id: &str,
@@ -60,9 +60,8 @@ pub(crate) async fn recover(
             let status = bridge.status(&register);
             let height = bridge.services.register(id).await?.map_or(0, |record| record.height);
             let Some(copy) = status.copies.iter().find(|copy| copy.peer == from) else {
-                let advice = "`sorcha-bridge status` lists the copies. If that copy's bridge is too old to report its progress, upgrade it first";
                 return Err(Refusal::not_found(format!(
-                    "'{name}' has not reported a copy of register {id}: {advice}"
+                    "'{name}' has not reported a copy of register {id}: `sorcha-bridge status` lists the copies"
                 )));
             };
             if copy.dockets <= height && status.forked_at.is_none() {
@@ -115,11 +114,8 @@ fn common_height(bridge: &Bridge, register: &SharedRegister) -> u64 {
     }
     let notes = bridge.notes.borrow();
     let channels = [Channel::private(&assignment.id, &assignment.home), Channel::open(&assignment.id)];
-    let current = channels
-        .iter()
-        .filter_map(|channel| notes.head(channel, &assignment.home))
-        .find(|it| !it.0.note.is_ended);
-    match (observed.fork, current.map(|(_, head)| head)) {
+    let offer = channels.iter().find_map(|channel| notes.offer(channel, &assignment.home));
+    match (observed.fork, offer) {
         (Some(fork), _) => fork.common_height(),
         // A home with a problem may have lost what it has published.
         (None, Some(head)) if !head.problem.is_empty() => head.fork.map_or(0, Fork::common_height),
@@ -192,7 +188,6 @@ pub(crate) async fn delete_copy(bridge: &Bridge, record: &Register) -> Result<()
     Ok(())
 }
 
-/// Returns what the user is told.
 pub(crate) async fn recopy(supervisor: &Supervisor, id: &str) -> Result<String, Refusal> {
     let bridge = &supervisor.bridge;
     let _changing = begin(supervisor).await?.0;
@@ -203,12 +198,7 @@ pub(crate) async fn recopy(supervisor: &Supervisor, id: &str) -> Result<String, 
         )));
     };
     let record = check_deletable(bridge, id).await?;
-    if bridge
-        .notes
-        .borrow()
-        .head(channel, &register.assignment.home)
-        .is_some_and(|(_, head)| !head.problem.is_empty())
-    {
+    if bridge.head_note(channel, &register.assignment.home).is_some_and(|head| !head.problem.is_empty()) {
         return Err(Refusal::conflict(
             "the register's home has a problem, and may need this copy to recover: run the bridge's `status` at the home first",
         ));

@@ -9,7 +9,7 @@ use super::refusal::Refusal;
 use super::target::{begin, check_room, find, resolve_member, stated};
 use crate::bridge::Bridge;
 use crate::installation::services::SYSTEM_REGISTER;
-use crate::network::channel::{Channel, peer_name, peer_uri};
+use crate::network::channel::{Channel, join_peer_names, peer_name, peer_uri};
 use crate::network::members::set_members;
 use crate::network::messages::{Choice, NoteContent};
 use crate::network::view::{PeerView, PrivateShare};
@@ -32,7 +32,6 @@ pub(crate) struct UnshareRequest {
     pub(crate) peers: Vec<String>,
 }
 
-/// Returns what the user is told.
 pub(crate) async fn share(
     supervisor: &Supervisor,
     id: &str,
@@ -54,7 +53,7 @@ pub(crate) async fn share(
         format!("register {id} is public: every peer of the network can read it and submit to it")
     } else {
         let message = add_members(bridge, &view, id, channel.as_ref(), &request).await?;
-        let was_public = bridge.notes.borrow().head(&Channel::open(id), &view.uri).is_some();
+        let was_public = bridge.head_note(&Channel::open(id), &view.uri).is_some();
         message
             + if was_public {
                 "\nwhat was published while it was public stays readable for every peer"
@@ -141,13 +140,13 @@ async fn add_members(
 
 fn describe_members(id: &str, members: &PrivateShare, view: &PeerView) -> String {
     let roles = [(&members.writers, "can read and submit"), (&members.readers, "can read")];
-    let sentences = roles.into_iter().filter(|(peers, _)| !peers.is_empty()).map(|(peers, may)| {
-        format!("{} {may}", peers.iter().map(|uri| peer_name(uri, &view.uri)).collect::<Vec<_>>().join(", "))
-    });
+    let sentences = roles
+        .into_iter()
+        .filter(|(peers, _)| !peers.is_empty())
+        .map(|(peers, may)| format!("{} {may}", join_peer_names(peers, &view.uri)));
     format!("register {id} is private: {}", sentences.collect::<Vec<_>>().join("; "))
 }
 
-/// Returns what the user is told.
 pub(crate) async fn unshare(
     supervisor: &Supervisor,
     id: &str,

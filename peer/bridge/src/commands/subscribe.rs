@@ -6,7 +6,7 @@ use super::refusal::Refusal;
 use super::target::{begin, check_room, find, stated};
 use crate::bridge::Bridge;
 use crate::config::parse_organisation;
-use crate::network::channel::{Channel, peer_name, peer_uri};
+use crate::network::channel::{Channel, join_peer_names, peer_name, peer_uri};
 use crate::network::messages::{Choice, NoteContent};
 use crate::network::view::PeerView;
 use crate::registers::offers::Offer;
@@ -21,7 +21,6 @@ pub(crate) struct SubscribeRequest {
     pub(crate) organisation: Option<String>,
 }
 
-/// Returns what the user is told.
 pub(crate) async fn subscribe(
     supervisor: &Supervisor,
     id: &str,
@@ -71,8 +70,7 @@ fn check_step_down(bridge: &Bridge, view: &PeerView, id: &str, from: Option<&str
     let mut rivals = bridge.rivals(id);
     rivals.retain(|rival| rival.is_running);
     if !rivals.iter().any(|rival| Some(&rival.peer) == named.as_ref()) {
-        let homes =
-            rivals.iter().map(|rival| peer_name(&rival.peer, &view.uri)).collect::<Vec<_>>().join(", ");
+        let homes = join_peer_names(rivals.iter().map(|rival| &rival.peer), &view.uri);
         let homes = if homes.is_empty() { "none" } else { homes.as_str() };
         return Err(Refusal::conflict(format!(
             "this installation is the home of register {id}: subscribe at the other installations. If the home has moved to another installation, name that one with --from while it runs. Other running homes: {homes}"
@@ -97,11 +95,11 @@ fn choose_home(
     if stated_home.is_some() && stated_home != wanted {
         return Err(stated(id, "`subscribe` or `registers` with another home"));
     }
-    let homes = offers.iter().map(|offer| peer_name(&offer.home, &view.uri)).collect::<Vec<_>>().join(", ");
+    let homes = join_peer_names(offers.iter().map(|offer| &offer.home), &view.uri);
     offers.retain(|offer| wanted.as_ref().is_none_or(|wanted| offer.home == *wanted));
     match (offers.as_slice(), stated_home) {
         ([offer], _) => Ok((offer.home.clone(), offer.channel())),
-        ([], Some(home)) if is_listed_as_public(bridge, id) => Ok((home, Channel::open(id))),
+        ([], Some(home)) if bridge.is_listed_as_public(id) => Ok((home, Channel::open(id))),
         ([], _) if homes.is_empty() => Err(Refusal::not_found(format!(
             "no peer offers register {id} to this installation: run the bridge's `share` at its home, and see `sorcha-bridge available`"
         ))),
@@ -115,10 +113,6 @@ fn choose_home(
             "{homes} each claim to be the home of register {id}: choose with `sorcha-bridge subscribe {id} --from PEER`"
         ))),
     }
-}
-
-fn is_listed_as_public(bridge: &Bridge, id: &str) -> bool {
-    bridge.config.sharing.public.iter().any(|listed| listed.id == id)
 }
 
 /// Stops copying. Returns whether the register was copied until now.

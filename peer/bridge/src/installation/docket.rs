@@ -152,6 +152,10 @@ pub(crate) enum DocketError {
 }
 
 impl Docket {
+    pub(crate) fn sealed_unix_ms(&self) -> Option<u64> {
+        unix_milliseconds(&self.created_at)?.try_into().ok()
+    }
+
     /// Checks every hash, and returns the Merkle root. `previous_hash`: of the docket before it, if that is
     /// known.
     ///

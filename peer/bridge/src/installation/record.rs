@@ -15,8 +15,7 @@ pub(crate) struct Register {
     /// Number of the next docket.
     #[serde(default)]
     pub(crate) height: u64,
-    /// Empty in later versions of Sorcha. It is written even then, because released bridges require the
-    /// field.
+    /// Empty in later versions of Sorcha.
     #[serde(default, deserialize_with = "text_or_empty")]
     pub(crate) tenant_id: String,
     #[serde(default, deserialize_with = "text_or_empty")]
@@ -55,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_keeps_unknown_fields_and_has_those_that_released_bridges_require() {
+    fn a_record_keeps_unknown_fields_and_reads_missing_texts_as_empty() {
         for text in [r#"{"id":"a","syncState":1}"#, r#"{"id":"a","syncState":1,"tenantId":null}"#] {
             let record: Register = serde_json::from_str(text).expect(text);
             assert!(record.is_placeholder());

@@ -146,8 +146,7 @@ impl SorchaServices {
     /// is younger. The two times come from different clocks, so this is only a safeguard for when the user's
     /// choice is not known.
     pub(crate) async fn is_copy(&self, record: &Register) -> Result<bool, ServiceError> {
-        let first: Option<StoredDocket> =
-            self.get(&format!("/api/registers/{}/dockets/0", record.id)).await?;
+        let first = self.stored_docket(&record.id, 0).await?;
         let sealed = first.and_then(|docket| unix_milliseconds(&docket.time_stamp));
         Ok(sealed
             .zip(unix_milliseconds(&record.created_at))
@@ -169,9 +168,10 @@ impl SorchaServices {
 
     /// A docket with its transactions.
     pub(crate) async fn docket(&self, register: &str, number: u64) -> Result<Option<Docket>, ServiceError> {
-        let path = format!("/api/registers/{register}/dockets/{number}");
-        let (stored, transactions) =
-            tokio::try_join!(self.get::<StoredDocket>(&path), self.docket_transactions(register, number))?;
+        let (stored, transactions) = tokio::try_join!(
+            self.stored_docket(register, number),
+            self.docket_transactions(register, number)
+        )?;
         let Some(stored) = stored else { return Ok(None) };
         if stored.has_vote_list() {
             self.client.version.mark_later("its dockets have a list of votes");
@@ -196,9 +196,11 @@ impl SorchaServices {
         register: &str,
         number: u64,
     ) -> Result<Option<String>, ServiceError> {
-        let stored: Option<StoredDocket> =
-            self.get(&format!("/api/registers/{register}/dockets/{number}")).await?;
-        Ok(stored.map(|stored| stored.hash))
+        Ok(self.stored_docket(register, number).await?.map(|stored| stored.hash))
+    }
+
+    async fn stored_docket(&self, register: &str, number: u64) -> Result<Option<StoredDocket>, ServiceError> {
+        self.get(&format!("/api/registers/{register}/dockets/{number}")).await
     }
 
     /// A transaction of a register, if its id is plain.

@@ -4,6 +4,8 @@
 //! A publicly shared Sorcha register uses open registers, which any peer can read. A privately shared one
 //! uses private registers, which only their members receive.
 
+pub(crate) use sorcha_text::peer_name;
+
 use crate::installation::docket::sha256;
 
 /// The open label of the notes about all public registers.
@@ -108,8 +110,7 @@ pub(crate) fn peer_uri(name_or_uri: &str, own_uri: &str) -> String {
     }
 }
 
-/// What a user at `own_uri` types for a peer: its name, or its URI if it is of another organisation.
-pub(crate) fn peer_name<'a>(uri: &'a str, own_uri: &str) -> &'a str {
-    let name = uri.rsplit('/').next().unwrap_or(uri);
-    if peer_uri(name, own_uri) == uri { name } else { uri }
+/// The names of these peers for a reader at `own_uri`, separated by commas.
+pub(crate) fn join_peer_names<'a>(uris: impl IntoIterator<Item = &'a String>, own_uri: &str) -> String {
+    uris.into_iter().map(|uri| peer_name(uri, own_uri)).collect::<Vec<_>>().join(", ")
 }

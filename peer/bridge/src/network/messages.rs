@@ -195,15 +195,16 @@ pub(crate) struct Outcome {
     pub(crate) reason: String,
 }
 
-/// How far a submission has come at the home. There is no stage for sealed: the replica sees that in a
-/// docket.
+/// How far a submission has come. There is no stage for sealed: the replica sees that in a docket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) enum Stage {
+    /// The replica's peer has stored it. No home reports this stage.
+    Sent,
     /// The home's bridge has it.
     Arrived,
-    /// The validator has accepted it, but may still drop it without notice.
+    /// The validator has accepted it, but may still drop it. The home then retries.
     Accepted,
-    /// The validator has refused it.
+    /// It will not be sealed.
     Refused,
 }

@@ -151,23 +151,31 @@ impl Notes {
         choices.max_by_key(|(entry, _)| entry.note.unix_ms)
     }
 
+    fn find(&self, channel: &Channel, origin: &str, kind: NoteKind) -> Option<&NoteEntry> {
+        self.entries.get(&(channel.clone(), origin.to_owned(), kind))
+    }
+
+    /// The note of a home, unless the home has ended it.
+    pub(crate) fn offer(&self, channel: &Channel, home: &str) -> Option<&Head> {
+        self.head(channel, home).filter(|(entry, _)| !entry.note.is_ended).map(|(_, head)| head)
+    }
+
     pub(crate) fn head(&self, channel: &Channel, home: &str) -> Option<(&NoteEntry, &Head)> {
-        let entry = self.entries.get(&(channel.clone(), home.to_owned(), NoteKind::Head))?;
+        let entry = self.find(channel, home, NoteKind::Head)?;
         let NoteContent::Head(head) = &entry.note.content else { return None };
         Some((entry, head))
     }
 
     /// The home that a replica follows.
     pub(crate) fn home_of(&self, channel: &Channel, replica: &str) -> Option<&str> {
-        let entry = self.entries.get(&(channel.clone(), replica.to_owned(), NoteKind::Progress))?;
+        let entry = self.find(channel, replica, NoteKind::Progress)?;
         let NoteContent::Progress(progress) = &entry.note.content else { return None };
         Some(&progress.home)
     }
 
     /// Whether a replica has said that it no longer copies on this channel.
     pub(crate) fn has_left(&self, channel: &Channel, replica: &str) -> bool {
-        let key = (channel.clone(), replica.to_owned(), NoteKind::Progress);
-        self.entries.get(&key).is_some_and(|entry| entry.note.is_ended)
+        self.find(channel, replica, NoteKind::Progress).is_some_and(|entry| entry.note.is_ended)
     }
 
     /// Whether a home has said that it no longer shares on this channel.
@@ -177,7 +185,7 @@ impl Notes {
 
     /// The claim of a home, unless it has ended.
     pub(crate) fn claim(&self, channel: &Channel, home: &str) -> Option<&Claim> {
-        let entry = self.entries.get(&(channel.clone(), home.to_owned(), NoteKind::Claim))?;
+        let entry = self.find(channel, home, NoteKind::Claim)?;
         let NoteContent::Claim(claim) = &entry.note.content else { return None };
         (!entry.note.is_ended).then_some(claim)
     }

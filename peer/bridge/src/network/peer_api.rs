@@ -23,7 +23,7 @@ use tonic::transport::Endpoint;
 use super::channel::{Channel, Topic};
 use super::error::PeerError;
 use super::messages::HOME_HEADER;
-use super::subscription::Subscription;
+use super::subscription::{Subscription, select};
 use crate::installation::docket::sha256;
 
 /// A peer on a machine writes it, for root and the group `sorcha`.
@@ -47,6 +47,10 @@ pub(crate) fn key_of(words: &[&str]) -> String {
 
 pub(crate) fn to_json(message: &impl Serialize) -> Bytes {
     serde_json::to_vec(message).expect("texts and numbers").into()
+}
+
+fn start_submission(label: &str, key: &str) -> SubmitStart {
+    SubmitStart { register: label.to_owned(), idempotency_key: key.to_owned(), ..SubmitStart::default() }
 }
 
 pub(crate) struct PeerApi {
@@ -89,18 +93,8 @@ impl PeerApi {
         (self.address.clone(), self.token_file.as_deref())
     }
 
-    /// Publishes a message about a register.
+    /// Publishes a message about a register. Returns when it was published, by the peer's clock.
     pub(crate) async fn send(
-        &self,
-        channel: &Channel,
-        topic: Topic,
-        message: &impl Serialize,
-    ) -> Result<(), PeerError> {
-        self.send_dated(channel, topic, message).await.map(drop)
-    }
-
-    /// As [`Self::send`], and returns when the message was published, by the peer's clock.
-    pub(crate) async fn send_dated(
         &self,
         channel: &Channel,
         topic: Topic,
@@ -121,12 +115,7 @@ impl PeerApi {
         key: &str,
         body: Bytes,
     ) -> Result<SubmitResponse, PeerError> {
-        let start = SubmitStart {
-            register: label.to_owned(),
-            idempotency_key: key.to_owned(),
-            ..SubmitStart::default()
-        };
-        self.submit(start, is_private, body).await
+        self.submit(start_submission(label, key), is_private, body).await
     }
 
     /// Publishes a replica's submission, addressed to the home with this SPIFFE URI. `key` is as in
@@ -138,11 +127,7 @@ impl PeerApi {
         key: &str,
         body: Bytes,
     ) -> Result<SubmitResponse, PeerError> {
-        let mut start = SubmitStart {
-            register: channel.label(Topic::Submissions),
-            idempotency_key: key.to_owned(),
-            ..SubmitStart::default()
-        };
+        let mut start = start_submission(&channel.label(Topic::Submissions), key);
         // The label of a private channel already belongs to one home.
         if !channel.is_private() {
             start.headers.insert(HOME_HEADER.to_owned(), home.to_owned());
@@ -189,17 +174,8 @@ impl PeerApi {
 
     /// Delivers the messages of these labels, continuing after those that were acknowledged under this
     /// cursor.
-    pub(crate) async fn follow(
-        &self,
-        cursor: String,
-        labels: Vec<String>,
-    ) -> Result<Subscription, PeerError> {
-        let open = SubscribeOpen {
-            cursor,
-            start: Start::Earliest.into(),
-            registers: labels,
-            ..SubscribeOpen::default()
-        };
+    pub(crate) async fn follow(&self, cursor: String, labels: &[String]) -> Result<Subscription, PeerError> {
+        let open = SubscribeOpen { cursor, ..select(Start::Earliest, labels, &[]) };
         Subscription::open(self.client().await?, open).await
     }
 
@@ -210,27 +186,21 @@ impl PeerApi {
     pub(crate) async fn read_since(
         &self,
         from_unix_ms: u64,
-        labels: Vec<String>,
-        origins: Vec<String>,
+        labels: &[String],
+        origins: &[&str],
     ) -> Result<Subscription, PeerError> {
-        let start = if from_unix_ms == 0 { Start::Earliest } else { Start::Time }.into();
-        let open =
-            SubscribeOpen { start, from_unix_ms, registers: labels, origins, ..SubscribeOpen::default() };
+        let start = if from_unix_ms == 0 { Start::Earliest } else { Start::Time };
+        let open = SubscribeOpen { from_unix_ms, ..select(start, labels, origins) };
         Subscription::open(self.client().await?, open).await
     }
 
     /// Delivers what this peer receives from these origins after this call has returned.
     pub(crate) async fn read_new(
         &self,
-        labels: Vec<String>,
-        origins: Vec<String>,
+        labels: &[String],
+        origins: &[&str],
     ) -> Result<Subscription, PeerError> {
-        let open = SubscribeOpen {
-            start: Start::Latest.into(),
-            registers: labels,
-            origins,
-            ..SubscribeOpen::default()
-        };
+        let open = select(Start::Latest, labels, origins);
         let mut subscription = Subscription::open(self.client().await?, open).await?;
         // The peer accepts the stream before it has chosen the start position.
         while subscription.next().await?.is_some() {}

@@ -2,6 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 use sorcha_proto::v1::subscribe_event::Event;
+use sorcha_proto::v1::subscribe_open::Start;
 use sorcha_proto::v1::{
     SubscribeAck, SubscribeEvent, SubscribeOpen, SubscribeRequest, Transaction, subscribe_request,
 };
@@ -28,6 +29,12 @@ impl Message {
     pub(crate) fn parse<T: serde::de::DeserializeOwned>(&self) -> Option<T> {
         serde_json::from_slice(&self.body).ok()
     }
+}
+
+/// Selects the messages of these labels from these origins; without any, from all.
+pub(super) fn select(start: Start, labels: &[String], origins: &[&str]) -> SubscribeOpen {
+    let origins = origins.iter().map(ToString::to_string).collect();
+    SubscribeOpen { start: start.into(), registers: labels.to_vec(), origins, ..SubscribeOpen::default() }
 }
 
 pub(crate) struct Subscription {

@@ -11,6 +11,7 @@ use sorcha_proto::v1::{
 
 use super::channel::{Channel, Topic, peer_uri, register_in};
 use super::error::PeerError;
+use super::notes::NoteEntry;
 
 /// A peer that has not caught up so long after its start is probably offline.
 const CATCH_UP_WAIT_MS: u64 = 10_000;
@@ -44,7 +45,6 @@ pub(crate) enum CatchUp {
 }
 
 impl CatchUp {
-    /// The peer decides whether it has caught up. This reads only fields that every release of the peer has.
     fn of(status: &Status) -> Self {
         // A peer that knows no other says that it has caught up, even if it has just lost its disk.
         let knows_others = status.peers_known > 0;
@@ -131,6 +131,11 @@ impl PeerView {
                 .shares
                 .get(channel)
                 .is_none_or(|share| share.writers.contains(uri) || share.readers.contains(uri))
+    }
+
+    /// Whether a note is this bridge's own, on a channel to which its peer can still write.
+    pub(crate) fn may_republish(&self, entry: &NoteEntry) -> bool {
+        entry.origin == self.uri && self.shares.get(&entry.channel).is_none_or(|share| share.is_member)
     }
 
     /// Whether this peer may read a private register, and not submit to it.

@@ -6,10 +6,10 @@ use std::time::Duration;
 use sorcha_client::Client;
 use sorcha_proto::v1::subscribe_event::Event;
 use sorcha_proto::v1::subscribe_open::Start;
-use sorcha_proto::v1::{ParkedIds, ReleaseLeasesRequest, SubscribeOpen, TakeRequest};
+use sorcha_proto::v1::{ParkedIds, ReleaseLeasesRequest, SubscribeOpen, TakeRequest, Transaction};
 
 use super::error::PeerError;
-use super::subscription::{Message, Subscription};
+use super::subscription::{Message, Subscription, select};
 
 /// How long one request waits for a message.
 const TAKE_WAIT: Duration = Duration::from_secs(600);
@@ -52,14 +52,8 @@ impl WorkQueue {
         // Both fail for a new cursor.
         drop(client.node().release_leases(ReleaseLeasesRequest { cursor: cursor.clone() }).await);
         drop(client.node().retry_parked(ParkedIds { cursor: cursor.clone(), ids: Vec::new() }).await);
-        let open = SubscribeOpen {
-            cursor,
-            start: Start::Earliest.into(),
-            registers: vec![label],
-            ..SubscribeOpen::default()
-        };
         let request = TakeRequest {
-            open: Some(open),
+            open: Some(SubscribeOpen { cursor, ..select(Start::Earliest, &[label], &[]) }),
             lease_ms: lease.as_millis() as u32,
             park_after: ATTEMPTS_MAX,
             backoff_ms: backoff.as_millis() as u32,
@@ -85,22 +79,17 @@ impl WorkQueue {
             if body.len() as u64 == header.body_bytes {
                 return Ok((lease, Message { header, body }));
             }
-            return Ok((lease, self.read_large(delivery.position, &header.id).await?));
+            return Ok((lease, self.read_large(delivery.position, header).await?));
         }
     }
 
     /// A batch leaves large bodies out.
-    async fn read_large(&self, position: u64, id: &[u8]) -> Result<Message, PeerError> {
-        let registers = self.request.open.iter().flat_map(|open| open.registers.clone()).collect();
-        let open = SubscribeOpen {
-            start: Start::Position.into(),
-            position: position - 1,
-            registers,
-            ..SubscribeOpen::default()
-        };
+    async fn read_large(&self, position: u64, header: Transaction) -> Result<Message, PeerError> {
+        let open =
+            SubscribeOpen { position: position - 1, ..select(Start::Position, &[header.register], &[]) };
         let mut messages = Subscription::open(&self.client, open).await?;
         while let Some(message) = messages.next().await? {
-            if message.header.id == id {
+            if message.header.id == header.id {
                 return Ok(message);
             }
         }

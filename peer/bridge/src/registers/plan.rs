@@ -204,7 +204,7 @@ impl Planner<'_> {
 
     /// Until the peer has caught up, it may lack the notes that keep a register from being shared.
     fn is_advertised(&self, id: &str) -> bool {
-        let is_shared = self.offering(&Channel::open(id), &self.view.uri) == Offering::Current;
+        let is_shared = self.notes.offer(&Channel::open(id), &self.view.uri).is_some();
         let is_marked = self.records.get(id).is_some_and(|record| record.advertise);
         self.settings.is_advertised_shared
             && id != SYSTEM_REGISTER
@@ -213,21 +213,11 @@ impl Planner<'_> {
             && (is_shared || self.notes.is_complete)
     }
 
-    fn offering(&self, channel: &Channel, home: &str) -> Offering {
-        match self.notes.head(channel, home) {
-            Some((entry, _)) if entry.note.is_ended => Offering::Ended,
-            Some(_) => Offering::Current,
-            None => Offering::Unknown,
-        }
-    }
-
-    /// `is_public`: the open labels are used also without an offer, which a home of release aae4963 never
-    /// makes.
+    /// `is_public`: the open labels are used also without an offer, because the peer may refuse the label of
+    /// open notes.
     fn assign_replica(&self, id: &str, home: &str, is_public: bool) -> Assignment {
         let open = Channel::open(id);
         let private = Channel::private(id, home);
-        let open_offer = self.offering(&open, home);
-        let private_offer = self.offering(&private, home);
         let share = self.view.shares.get(&private);
         let is_member = share.is_some_and(|it| it.is_member);
         let is_removed = share.is_some_and(|it| !it.is_member);
@@ -237,13 +227,13 @@ impl Planner<'_> {
             || is_removed && self.choice_time(&pseudonym(id)) > self.choice_time(id);
         let activity = if is_unsubscribed {
             Activity::Unsubscribed
-        } else if is_member && private_offer == Offering::Current {
+        } else if is_member && self.notes.offer(&private, home).is_some() {
             Activity::Active(private)
-        } else if open_offer == Offering::Current {
+        } else if self.notes.offer(&open, home).is_some() {
             Activity::Active(open)
-        } else if is_member && private_offer == Offering::Unknown {
+        } else if is_member && !self.notes.has_stepped_down(&private, home) {
             Activity::Active(private)
-        } else if share.is_some() || open_offer == Offering::Ended {
+        } else if share.is_some() || self.notes.has_stepped_down(&open, home) {
             Activity::Failed(format!(
                 "{name} no longer shares this register with this peer: ask its administrator, or unsubscribe"
             ))
@@ -259,14 +249,6 @@ impl Planner<'_> {
         let organisation = chosen.or_else(|| self.settings.organisation.clone());
         Assignment { organisation, ..Assignment::new(id, Role::Replica, home, activity) }
     }
-}
-
-/// What a home has last said of a register on one channel.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Offering {
-    Unknown,
-    Current,
-    Ended,
 }
 
 /// The id under which a bridge stores a choice about a private register in the open: a home that it is

@@ -146,6 +146,11 @@ impl SharedRegister {
         &self.assignment.id
     }
 
+    /// Checks and replaces the gate in one step.
+    pub(crate) fn set_gate_if(&self, condition: impl FnOnce(&Gate) -> bool, new: Gate) {
+        self.gate.send_if_modified(|gate| condition(gate).then(|| *gate = new).is_some());
+    }
+
     pub(crate) fn request_repair(&self, repair: Repair) {
         let mut requested = self.repair.lock();
         if requested.is_none() || repair != Repair::Search {

@@ -181,7 +181,7 @@ impl StatusInputs<'_> {
             error: self.view.error.as_ref().or(error).cloned().unwrap_or_default(),
             failures: observed.failures,
             updated_unix_ms: observed.updated_unix_ms,
-            submissions: register.submissions.lock().list(self.now_unix_ms),
+            submissions: register.submissions.lock().list(),
             sharing: Visibility::of(assignment.channel()),
             writers: share.iter().flat_map(|share| share.writers.clone()).collect(),
             readers: share.iter().flat_map(|share| share.readers.clone()).collect(),

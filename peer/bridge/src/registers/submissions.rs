@@ -4,19 +4,14 @@
 //! An entry follows the home's reports, and is removed when the transaction arrives sealed in a docket.
 //! Refused ones stay, so that the status shows the reason. The list is in memory only.
 
-use std::collections::{BTreeMap, HashMap};
-
+use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 
-use crate::installation::submitted::AGE_MAX_MS;
 use crate::network::messages::{Outcome, Stage};
 
 /// Submissions of one register that are remembered; the oldest are forgotten first. Guess: a day of a busy
 /// installation's refusals.
 const REMEMBERED_MAX: usize = 10_000;
-/// An accepted transaction that is not sealed within this time counts as refused. A home of release aae4963
-/// does not report that.
-const SEALED_WITHIN_MS: u64 = 5 * 60_000;
 
 /// Why a submission is listed as refused while its register has no home that this installation follows.
 pub(crate) const NOT_COPIED: &str =
@@ -28,45 +23,14 @@ pub(crate) const NOT_COPIED: &str =
 pub(crate) struct SubmissionStatus {
     pub(crate) transaction_id: String,
     pub(crate) submitted_unix_ms: u64,
-    pub(crate) state: SubmissionState,
+    pub(crate) state: Stage,
     /// Why it was refused, or why the validator has not accepted it yet; otherwise empty.
     pub(crate) reason: String,
 }
 
-/// How far a submission is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) enum SubmissionState {
-    /// Durable here, on its way to the home.
-    Sent,
-    /// At the home, on its way to the validator.
-    Arrived,
-    /// Accepted by the validator.
-    Accepted,
-    /// It will not be sealed.
-    Refused,
-}
-
-impl SubmissionState {
-    pub(crate) const ALL: [Self; 4] = [Self::Sent, Self::Arrived, Self::Accepted, Self::Refused];
-
-    pub(crate) fn as_str(self) -> &'static str {
-        match self {
-            Self::Sent => "sent",
-            Self::Arrived => "arrived",
-            Self::Accepted => "accepted",
-            Self::Refused => "refused",
-        }
-    }
-}
-
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Submission {
-    /// In the order of submission.
-    number: u64,
     status: SubmissionStatus,
-    /// When the state changed.
-    since_unix_ms: u64,
     /// Of the last outcome that was applied.
     outcome_order: OutcomeOrder,
 }
@@ -77,34 +41,26 @@ pub(crate) type OutcomeOrder = (u64, u64);
 /// The submissions of one register that are not sealed.
 #[derive(Debug, Default)]
 pub(crate) struct Submissions {
-    by_id: HashMap<String, Submission>,
-    /// Ids by number.
-    order: BTreeMap<u64, String>,
-    next_number: u64,
+    /// The oldest first.
+    by_id: IndexMap<String, Submission>,
 }
 
 impl Submissions {
     /// Adds a submission; one that was refused begins again. Returns false for a repeated request.
-    pub(crate) fn add(&mut self, id: &str, now: u64) -> bool {
-        if self.by_id.get(id).is_some_and(|known| known.shown(now).state != SubmissionState::Refused) {
+    pub(crate) fn add(&mut self, id: &str, submitted_unix_ms: u64) -> bool {
+        if self.contains(id) && self.refused_attempt(id).is_none() {
             return false;
         }
         self.remove(id);
-        let number = self.next_number;
-        self.next_number += 1;
         let status = SubmissionStatus {
             transaction_id: id.to_owned(),
-            submitted_unix_ms: now,
-            state: SubmissionState::Sent,
+            submitted_unix_ms,
+            state: Stage::Sent,
             reason: String::new(),
         };
-        self.by_id
-            .insert(id.to_owned(), Submission { number, status, since_unix_ms: now, outcome_order: (0, 0) });
-        self.order.insert(number, id.to_owned());
-        if self.order.len() > REMEMBERED_MAX
-            && let Some((_, oldest)) = self.order.pop_first()
-        {
-            self.by_id.remove(&oldest);
+        self.by_id.insert(id.to_owned(), Submission { status, outcome_order: (0, 0) });
+        if self.len() > REMEMBERED_MAX {
+            self.by_id.shift_remove_index(0);
         }
         true
     }
@@ -113,50 +69,42 @@ impl Submissions {
     pub(crate) fn adopt(&mut self, id: &str, other: &Self) {
         let Some(adopted) = other.by_id.get(id) else { return };
         let is_new = !self.contains(id) && self.add(id, adopted.status.submitted_unix_ms);
-        if let Some(known) =
-            self.by_id.get_mut(id).filter(|known| is_new || known.outcome_order < adopted.outcome_order)
-        {
-            *known = Submission { number: known.number, status: adopted.status.clone(), ..*adopted };
+        if is_new || self.by_id[id].outcome_order < adopted.outcome_order {
+            self.by_id[id] = adopted.clone();
         }
     }
 
     /// When an earlier attempt with this id was submitted, if that was refused.
-    pub(crate) fn refused_attempt(&self, id: &str, now: u64) -> Option<u64> {
-        let known = self.by_id.get(id).filter(|known| known.shown(now).state == SubmissionState::Refused)?;
-        Some(known.status.submitted_unix_ms)
+    pub(crate) fn refused_attempt(&self, id: &str) -> Option<u64> {
+        let status = &self.by_id.get(id)?.status;
+        (status.state == Stage::Refused).then_some(status.submitted_unix_ms)
     }
 
     /// Applies what the home says, unless it has said something later. Only submissions of this installation
     /// are known here.
-    pub(crate) fn apply(&mut self, outcome: Outcome, order: OutcomeOrder, now: u64) {
-        if let Some(known) = self.by_id.get_mut(&outcome.transaction_id).filter(|it| it.outcome_order < order)
+    pub(crate) fn apply(&mut self, outcome: Outcome, order: OutcomeOrder) {
+        if let Some(known) = self.by_id.get_mut(&outcome.transaction_id)
+            && known.outcome_order < order
         {
             known.outcome_order = order;
-            self.update(outcome, now);
+            known.status.state = outcome.stage;
+            known.status.reason = outcome.reason;
         }
     }
 
-    fn update(&mut self, outcome: Outcome, now: u64) {
-        let Some(submission) = self.by_id.get_mut(&outcome.transaction_id) else { return };
-        submission.status.state = match outcome.stage {
-            Stage::Arrived => SubmissionState::Arrived,
-            Stage::Accepted => SubmissionState::Accepted,
-            Stage::Refused => SubmissionState::Refused,
-        };
-        submission.since_unix_ms = now;
-        submission.status.reason = outcome.reason;
-    }
-
     /// Marks a submission as refused for a reason that the home has not given.
-    pub(crate) fn refuse(&mut self, id: &str, reason: String, now: u64) {
-        self.update(Outcome { transaction_id: id.to_owned(), stage: Stage::Refused, reason }, now);
+    pub(crate) fn refuse(&mut self, id: &str, reason: String) {
+        if let Some(Submission { status, .. }) = self.by_id.get_mut(id) {
+            status.state = Stage::Refused;
+            status.reason = reason;
+        }
     }
 
     /// Marks all as refused that are not, or whose fate was not known.
     pub(crate) fn refuse_all(&mut self, reason: &str) {
         for Submission { status, .. } in self.by_id.values_mut() {
-            if status.state != SubmissionState::Refused || status.reason == NOT_COPIED {
-                status.state = SubmissionState::Refused;
+            if status.state != Stage::Refused || status.reason == NOT_COPIED {
+                status.state = Stage::Refused;
                 reason.clone_into(&mut status.reason);
             }
         }
@@ -164,9 +112,7 @@ impl Submissions {
 
     /// Forgets a transaction: it is in a docket, or was not sent.
     pub(crate) fn remove(&mut self, id: &str) {
-        if let Some(submission) = self.by_id.remove(id) {
-            self.order.remove(&submission.number);
-        }
+        self.by_id.shift_remove(id);
     }
 
     pub(crate) fn contains(&self, id: &str) -> bool {
@@ -174,37 +120,12 @@ impl Submissions {
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.order.len()
-    }
-
-    pub(crate) fn ids(&self) -> impl Iterator<Item = &String> {
-        self.order.values()
+        self.by_id.len()
     }
 
     /// The oldest first.
-    pub(crate) fn list(&self, now: u64) -> Vec<SubmissionStatus> {
-        self.order.values().filter_map(|id| Some(self.by_id.get(id)?.shown(now))).collect()
-    }
-}
-
-impl Submission {
-    /// The status to show: an accepted transaction becomes refused after `SEALED_WITHIN_MS`, because a
-    /// validator reports a later refusal only in its log.
-    fn shown(&self, now: u64) -> SubmissionStatus {
-        if self.status.state != SubmissionState::Accepted || now < self.since_unix_ms + SEALED_WITHIN_MS {
-            return self.status.clone();
-        }
-        let age = self.since_unix_ms.saturating_sub(self.status.submitted_unix_ms);
-        let reason = if age > AGE_MAX_MS {
-            format!(
-                "it reached the home after {} minutes, and validators refuse transactions older than an hour: submit it again",
-                age / 60_000
-            )
-        } else {
-            "the home's validator accepted it, but did not seal it: its log says why. Submit it again when that is fixed"
-                .to_owned()
-        };
-        SubmissionStatus { state: SubmissionState::Refused, reason, ..self.status.clone() }
+    pub(crate) fn list(&self) -> Vec<SubmissionStatus> {
+        self.by_id.values().map(|submission| submission.status.clone()).collect()
     }
 }
 
@@ -219,24 +140,16 @@ mod tests {
     #[test]
     fn a_submission_is_shown_until_it_is_sealed_or_with_the_reason_why_it_is_not() {
         let mut submissions = Submissions::default();
-        for id in ["sealed", "refused", "silent", "late"] {
+        for id in ["sealed", "refused", "waiting"] {
             submissions.add(id, 1_000);
         }
-        submissions.update(outcome("refused", Stage::Refused, "bad signature"), 2_000);
-        submissions.update(outcome("silent", Stage::Accepted, ""), 2_000);
-        submissions.update(outcome("late", Stage::Accepted, ""), 2 * AGE_MAX_MS);
-        submissions.update(outcome("of another installation", Stage::Accepted, ""), 2_000);
+        submissions.apply(outcome("refused", Stage::Refused, "bad signature"), (2_000, 1));
+        submissions.apply(outcome("waiting", Stage::Accepted, ""), (2_000, 2));
+        submissions.apply(outcome("of another installation", Stage::Accepted, ""), (2_000, 3));
         submissions.remove("sealed");
-        let shown = |now| -> Vec<(String, &str, String)> {
-            let list = submissions.list(now).into_iter();
-            list.map(|it| (it.transaction_id, it.state.as_str(), it.reason)).collect()
-        };
-        let early = shown(3_000);
-        assert_eq!(early[0], ("refused".to_owned(), "refused", "bad signature".to_owned()));
-        assert_eq!((early[1].1, early[2].1, early.len()), ("accepted", "accepted", 3));
-        let later = shown(2 * AGE_MAX_MS + SEALED_WITHIN_MS);
-        assert!(later[1].1 == "refused" && later[1].2.contains("its log says why"), "{later:?}");
-        assert!(later[2].1 == "refused" && later[2].2.contains("119 minutes"), "{later:?}");
+        let listed = submissions.list();
+        let shown: Vec<_> = listed.iter().map(|it| (&*it.transaction_id, it.state, &*it.reason)).collect();
+        assert_eq!(shown, [("refused", Stage::Refused, "bad signature"), ("waiting", Stage::Accepted, "")]);
     }
 
     #[test]
@@ -244,24 +157,23 @@ mod tests {
         let mut submissions = Submissions::default();
         let mut earlier = Submissions::default();
         assert!(submissions.add("a", 1_000) && earlier.add("a", 1_000));
-        earlier.apply(outcome("a", Stage::Refused, "expired"), (2_000, 8), 5_000);
-        earlier.apply(outcome("a", Stage::Accepted, ""), (2_000, 7), 6_000);
-        submissions.apply(outcome("a", Stage::Arrived, ""), (1_500, 6), 7_000);
+        earlier.apply(outcome("a", Stage::Refused, "expired"), (2_000, 8));
+        earlier.apply(outcome("a", Stage::Accepted, ""), (2_000, 7));
+        submissions.apply(outcome("a", Stage::Arrived, ""), (1_500, 6));
         submissions.adopt("a", &earlier);
-        assert_eq!(submissions.list(7_000)[0].reason, "expired");
+        assert_eq!(submissions.list()[0].reason, "expired");
     }
 
     #[test]
     fn only_a_refused_submission_begins_again() {
         let mut submissions = Submissions::default();
         assert!(submissions.add("a", 1_000) && !submissions.add("a", 2_000));
-        submissions.update(outcome("a", Stage::Accepted, ""), 3_000);
-        assert!(!submissions.add("a", 4_000) && submissions.refused_attempt("a", 4_000).is_none());
-        let later = 3_000 + SEALED_WITHIN_MS;
-        assert_eq!(submissions.refused_attempt("a", later), Some(1_000));
-        assert!(submissions.add("a", later));
-        let listed = submissions.list(later);
-        assert_eq!((listed.len(), listed[0].state), (1, SubmissionState::Sent));
+        submissions.apply(outcome("a", Stage::Accepted, ""), (3_000, 1));
+        assert!(!submissions.add("a", 4_000) && submissions.refused_attempt("a").is_none());
+        submissions.apply(outcome("a", Stage::Refused, "not sealed"), (5_000, 2));
+        assert_eq!(submissions.refused_attempt("a"), Some(1_000));
+        assert!(submissions.add("a", 6_000));
+        assert_eq!((submissions.len(), submissions.list()[0].state), (1, Stage::Sent));
     }
 
     #[test]
@@ -270,7 +182,7 @@ mod tests {
         for number in 0..=REMEMBERED_MAX {
             submissions.add(&number.to_string(), 0);
         }
-        assert_eq!(submissions.ids().count(), REMEMBERED_MAX);
-        assert_eq!(submissions.ids().next().map(String::as_str), Some("1"));
+        assert_eq!(submissions.len(), REMEMBERED_MAX);
+        assert_eq!(submissions.list()[0].transaction_id, "1");
     }
 }

@@ -205,9 +205,8 @@ async fn send_home(
     let id = &submitted.transaction_id;
     let (refused_attempt, is_new) = {
         let mut submissions = register.submissions.lock();
-        let now = now_unix_ms();
         // Record the submission before it is sent, since the home may answer at once.
-        (submissions.refused_attempt(id, now), submissions.add(id, now))
+        (submissions.refused_attempt(id), submissions.add(id, now_unix_ms()))
     };
     // Sorcha uses the hash of the payload as the id of an action, so a refused transaction has the same id
     // when it is submitted again. The time of the refused attempt makes the idempotency key differ.
@@ -234,11 +233,7 @@ async fn send_home(
         Err(_) => "the bridge's peer does not answer in time".to_owned(),
     };
     if refused_attempt.is_some() {
-        register.submissions.lock().refuse(
-            id,
-            format!("the transaction could not be sent again: {error}"),
-            now_unix_ms(),
-        );
+        register.submissions.lock().refuse(id, format!("the transaction could not be sent again: {error}"));
     } else if is_new {
         register.submissions.lock().remove(id);
     }

@@ -12,7 +12,8 @@ use crate::installation::http_client::{HttpError, ServiceError};
 use crate::installation::services::{Register, is_plain_id};
 use crate::network::channel::{Channel, Topic};
 use crate::network::error::PeerError;
-use crate::network::messages::DocketMessage;
+use crate::network::messages::{DocketMessage, Head};
+use crate::network::subscription::Subscription;
 use crate::registers::shared::SharedRegister;
 
 /// Dockets that are read ahead. Each has at most 30 MB.
@@ -80,19 +81,29 @@ impl RegisterContext {
         Ok(record)
     }
 
+    /// The home's latest note, also if the home has ended it.
+    pub(super) fn head_note(&self) -> Option<Head> {
+        self.bridge.head_note(&self.channel, self.home())
+    }
+
+    /// The home's messages under the label of dockets that this peer has received since then.
+    pub(super) async fn read_published(&self, since_unix_ms: u64) -> Result<Subscription, PeerError> {
+        self.bridge
+            .peer
+            .read_since(since_unix_ms, &[self.channel.label(Topic::Dockets)], &[self.home()])
+            .await
+    }
+
     /// The number of the docket that has a transaction. An id that the Register Service cannot be asked for
     /// is looked for in the dockets of the last `within_ms`.
     pub(super) async fn sealed_in(&self, id: &str, within_ms: u64) -> Result<Option<u64>, TaskError> {
         if is_plain_id(id) {
             return Ok(self.bridge.services.sealed_in(self.id(), id).await?);
         }
-        let labels = vec![self.channel.label(Topic::Dockets)];
-        let origins = vec![self.home().to_owned()];
-        let mut messages = self.bridge.peer.read_since(now_unix_ms() - within_ms, labels, origins).await?;
+        let mut messages = self.read_published(now_unix_ms() - within_ms).await?;
         while let Some(message) = messages.next().await? {
-            let docket = message.parse().map(|message: DocketMessage| message.docket);
-            if let Some(docket) =
-                docket.filter(|docket| docket.transaction_ids.iter().any(|other| other == id))
+            if let Some(DocketMessage { docket, .. }) = message.parse()
+                && docket.transaction_ids.iter().any(|other| other == id)
             {
                 return Ok(Some(docket.number));
             }

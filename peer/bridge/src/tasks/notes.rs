@@ -93,7 +93,7 @@ impl NoteReader<'_> {
             insert_note(bridge, &channels, &message);
         };
         let mut labels: Vec<String> = channels.keys().cloned().collect();
-        match bridge.peer.read_since(now, vec![OPEN_NOTES.to_owned()], Vec::new()).await {
+        match bridge.peer.read_since(now, &[OPEN_NOTES.to_owned()], &[]).await {
             // The peer does not hold the label, or the bridge's token does not cover it.
             Err(PeerError::Refused(reason)) => {
                 tracing::warn!("offers of public registers cannot be read: {reason}");
@@ -102,7 +102,7 @@ impl NoteReader<'_> {
         }
         let (known, new): (Vec<String>, Vec<String>) =
             labels.iter().cloned().partition(|label| self.loaded.contains(label));
-        let mut subscriptions = read_stored(bridge, now - READ_BACK_MS, &new, None, &insert).await?;
+        let mut subscriptions = read_stored(bridge, now - READ_BACK_MS, &new, &[], &insert).await?;
         // Older choices count if they could not be published again: the bridge has not run for days, or was
         // removed from the register.
         let is_fresh =
@@ -114,9 +114,9 @@ impl NoteReader<'_> {
         let is_removed =
             |label: &String| channels.get(label).is_some_and(|channel| !view.shares[channel].is_member);
         let older: Vec<String> = new.iter().filter(|label| !has_run || is_removed(label)).cloned().collect();
-        read_stored(bridge, 0, &older, Some(&view.uri), &insert).await?;
+        read_stored(bridge, 0, &older, &[&view.uri], &insert).await?;
         let since = self.read_until_unix_ms.saturating_sub(OVERLAP_MS).max(now - READ_BACK_MS);
-        subscriptions.extend(read_stored(bridge, since, &known, None, &insert).await?);
+        subscriptions.extend(read_stored(bridge, since, &known, &[], &insert).await?);
         self.read_until_unix_ms = latest_unix_ms.load(Ordering::Relaxed);
         self.loaded = labels.into_iter().collect();
         // Before any new note, which would make the next start take the bridge for one that has run.
@@ -154,21 +154,20 @@ pub(super) async fn read_notes_before(bridge: &Bridge, message: &Message) -> Res
     let since = message.header.received_unix_ms - OVERLAP_MS;
     let labels = [OPEN_NOTES.to_owned()];
     let insert = |note| insert_note(bridge, &BTreeMap::new(), &note);
-    read_stored(bridge, since, &labels, Some(&message.header.origin), &insert).await.map(drop)
+    read_stored(bridge, since, &labels, &[&message.header.origin], &insert).await.map(drop)
 }
 
-/// Handles what the peer holds, of one origin or of all. Returns the subscriptions for what comes later.
+/// Handles what the peer holds, of these origins or of all. Returns the subscriptions for what comes later.
 async fn read_stored(
     bridge: &Bridge,
     since_unix_ms: u64,
     labels: &[String],
-    origin: Option<&String>,
+    origins: &[&str],
     handle: &(impl Fn(Message) + Sync),
 ) -> Result<Vec<Subscription>, PeerError> {
     let mut subscriptions = Vec::new();
     for labels in labels.chunks(FILTER_LABELS_MAX) {
-        let origins = origin.cloned().into_iter().collect();
-        let mut subscription = bridge.peer.read_since(since_unix_ms, labels.to_vec(), origins).await?;
+        let mut subscription = bridge.peer.read_since(since_unix_ms, labels, origins).await?;
         while let Some(message) = subscription.next().await? {
             handle(message);
         }
@@ -195,9 +194,8 @@ async fn publish_due_notes(bridge: &Bridge) {
             if entry.channel.is_private() { u64::MAX } else { now.saturating_sub(view.floor_unix_ms) };
         let is_needed = !entry.note.is_ended
             || matches!(entry.note.content, NoteContent::Head(_) | NoteContent::Claim(_));
-        let may_write = view.shares.get(&entry.channel).is_none_or(|share| share.is_member);
         let age_ms = now.saturating_sub(entry.published_unix_ms);
-        entry.origin == view.uri && is_needed && may_write && age_ms > REFRESH_AFTER_MS.min(retained_ms / 2)
+        view.may_republish(entry) && is_needed && age_ms > REFRESH_AFTER_MS.min(retained_ms / 2)
     };
     let due: Vec<NoteEntry> = bridge.notes.borrow().all().filter(is_due).cloned().collect();
     for entry in due {
@@ -210,7 +208,7 @@ async fn publish_due_notes(bridge: &Bridge) {
 pub(super) async fn read_heartbeats(bridge: Arc<Bridge>) {
     let follow = async || -> Result<Infallible, PeerError> {
         let since = now_unix_ms() - HEARTBEATS_READ_BACK_MS;
-        let mut heartbeats = bridge.peer.read_since(since, vec![HEARTBEATS.to_owned()], Vec::new()).await?;
+        let mut heartbeats = bridge.peer.read_since(since, &[HEARTBEATS.to_owned()], &[]).await?;
         loop {
             if let Some(Message { header, .. }) = heartbeats.next().await? {
                 bridge.heartbeats.lock().insert(header.origin, header.received_unix_ms);

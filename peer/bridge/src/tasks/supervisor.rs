@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use super::context::RegisterContext;
 use super::{home, replica, tracking};
 use crate::bridge::Bridge;
-use crate::network::channel::{Channel, Topic, peer_name, peer_uri};
+use crate::network::channel::{Channel, Topic, join_peer_names, peer_name, peer_uri};
 use crate::network::error::PeerError;
 use crate::network::members::set_members;
 use crate::network::messages::{Note, NoteContent};
@@ -167,8 +167,7 @@ impl Supervisor {
                     NoteContent::Claim(_) => matches!(active, Some((Role::Home, _))),
                 }
             };
-            let may_write = view.shares.get(&entry.channel).is_none_or(|share| share.is_member);
-            entry.origin == view.uri && !entry.note.is_ended && may_write && !is_active()
+            view.may_republish(entry) && !entry.note.is_ended && !is_active()
         };
         let outdated: Vec<NoteEntry> = bridge.notes.borrow().all().filter(is_outdated).cloned().collect();
         for NoteEntry { channel, mut note, .. } in outdated {
@@ -233,7 +232,7 @@ impl Supervisor {
 
 /// Why stated members could not be set. `former`: the members that are no longer stated.
 fn describe_failure(id: &str, own_uri: &str, former: &BTreeSet<String>, error: &PeerError) -> String {
-    let names = former.iter().map(|uri| peer_name(uri, own_uri)).collect::<Vec<_>>().join(", ");
+    let names = join_peer_names(former, own_uri);
     let effect = if names.is_empty() {
         names
     } else {

@@ -29,7 +29,7 @@ fn order_of(outcome: &Message) -> OutcomeOrder {
 /// Applies a message of the home if it says what became of a submission.
 pub(super) fn apply_outcome(context: &RegisterContext, message: &Message) -> bool {
     let Some(outcome) = message.parse() else { return false };
-    context.register.submissions.lock().apply(outcome, order_of(message), message.header.received_unix_ms);
+    context.register.submissions.lock().apply(outcome, order_of(message));
     true
 }
 
@@ -83,7 +83,7 @@ pub(super) async fn read_back(context: &RegisterContext) -> Result<(), TaskError
     if is_following {
         read_with_outcomes(context, since, &mut earlier).await?;
     }
-    for id in earlier.ids().cloned().collect::<Vec<_>>() {
+    for id in earlier.list().into_iter().map(|submission| submission.transaction_id) {
         // A transaction is taken off the list under this lock when its docket is written or published.
         let _writing = register.writing.lock().await;
         match context.sealed_in(&id, READ_BACK_MS).await? {
@@ -101,29 +101,24 @@ async fn read_with_outcomes(
     earlier: &mut Submissions,
 ) -> Result<(), PeerError> {
     let RegisterContext { bridge, channel, .. } = context;
-    let view = context.bridge.view();
     let labels = channel.labels(&[Topic::Submissions, Topic::Outcomes]);
-    let origins = vec![view.uri.clone(), context.home().to_owned()];
-    let mut messages = bridge.peer.read_since(since, labels, origins).await?;
+    let mut messages = bridge.peer.read_since(since, &labels, &[&bridge.view().uri, context.home()]).await?;
     // Catching up may bring an outcome before its submission.
     let mut early_outcomes: HashMap<String, Vec<_>> = HashMap::new();
     while let Some(message) = messages.next().await? {
         let header = &message.header;
-        let body = &message.body;
         if header.origin == context.home() {
             let Some(outcome) = message.parse::<Outcome>() else { continue };
+            let order = order_of(&message);
             if earlier.contains(&outcome.transaction_id) {
-                earlier.apply(outcome, order_of(&message), header.received_unix_ms);
+                earlier.apply(outcome, order);
             } else {
-                early_outcomes
-                    .entry(outcome.transaction_id.clone())
-                    .or_default()
-                    .push((outcome, order_of(&message)));
+                early_outcomes.entry(outcome.transaction_id.clone()).or_default().push((outcome, order));
             }
-        } else if let Some(Submitted { transaction_id: id, .. }) = Submitted::parse(body) {
+        } else if let Some(Submitted { transaction_id: id, .. }) = Submitted::parse(&message.body) {
             earlier.add(&id, header.published_unix_ms);
             for (outcome, order) in early_outcomes.remove(&id).unwrap_or_default() {
-                earlier.apply(outcome, order, header.received_unix_ms);
+                earlier.apply(outcome, order);
             }
         }
     }
@@ -159,14 +154,13 @@ async fn refuse_all_on(
     since_unix_ms: u64,
     submissions: &mut Submissions,
 ) -> Result<(), PeerError> {
-    let labels = vec![channel.label(Topic::Submissions)];
-    let origins = vec![context.bridge.view().uri.clone()];
-    let mut messages = context.bridge.peer.read_since(since_unix_ms, labels, origins).await?;
+    let labels = [channel.label(Topic::Submissions)];
+    let mut messages =
+        context.bridge.peer.read_since(since_unix_ms, &labels, &[&context.bridge.view().uri]).await?;
     while let Some(message) = messages.next().await? {
         let Some(Submitted { transaction_id: id, .. }) = Submitted::parse(&message.body) else { continue };
-        let at = message.header.published_unix_ms;
-        if submissions.add(&id, at) {
-            submissions.refuse(&id, abandonment_reason(&context.register.assignment).to_owned(), at);
+        if submissions.add(&id, message.header.published_unix_ms) {
+            submissions.refuse(&id, abandonment_reason(&context.register.assignment).to_owned());
         }
     }
     Ok(())

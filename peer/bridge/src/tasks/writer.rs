@@ -128,13 +128,7 @@ impl DocketWriter {
         let tenant_id = register.assignment.organisation.clone().unwrap_or(at_home.tenant_id);
         // The register may have been renamed since this docket was published, so prefer the name that the
         // home announced last.
-        let noted = self
-            .context
-            .bridge
-            .notes
-            .borrow()
-            .head(&self.context.channel, self.context.home())
-            .map(|(_, head)| head.name.clone());
+        let noted = self.context.head_note().map(|head| head.name);
         let name = noted.filter(|name| !name.is_empty()).unwrap_or(at_home.name);
         let record = Register { id: register.id().to_owned(), name, tenant_id, ..at_home };
         let is_created =

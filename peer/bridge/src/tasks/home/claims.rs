@@ -24,11 +24,7 @@ pub(super) async fn exchange(context: RegisterContext) {
     let mut answered = None;
     loop {
         tokio::time::sleep(CHECK_INTERVAL.min(bridge.config.heartbeat / 4)).await;
-        let is_offered = bridge
-            .notes
-            .borrow()
-            .head(channel, context.home())
-            .is_some_and(|(entry, _)| !entry.note.is_ended);
+        let is_offered = bridge.notes.borrow().offer(channel, context.home()).is_some();
         let record = register.observed.lock().record.clone();
         let Some(record) = record.filter(|_| is_offered) else { continue };
         let inputs = (bridge.rivals(context.id()), record);

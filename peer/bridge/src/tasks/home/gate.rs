@@ -21,13 +21,7 @@ pub(crate) async fn await_open(
                 return Ok(head.clone());
             }
             // The publisher may have moved on meanwhile.
-            register.gate.send_if_modified(|current| {
-                let is_unchanged = *current == gate;
-                if is_unchanged {
-                    *current = Gate::Held;
-                }
-                is_unchanged
-            });
+            register.set_gate_if(|current| *current == gate, Gate::Held);
             register.changed.notify_one();
         }
         // The sender is in `register`.

@@ -4,7 +4,6 @@
 
 use sorcha_cli::text::now_unix_ms;
 
-use crate::network::channel::Topic;
 use crate::network::error::PeerError;
 use crate::network::messages::{DocketMessage, Withdrawal};
 use crate::network::subscription::Subscription;
@@ -64,9 +63,7 @@ impl History {
         context: &RegisterContext,
         since_unix_ms: u64,
     ) -> Result<PublishedDockets, PeerError> {
-        let labels = vec![context.channel.label(Topic::Dockets)];
-        let origins = vec![context.home().to_owned()];
-        let messages = context.bridge.peer.read_since(since_unix_ms, labels, origins).await?;
+        let messages = context.read_published(since_unix_ms).await?;
         Ok(PublishedDockets { messages, withdrawals: self.withdrawals.clone(), received_unix_ms: None })
     }
 
@@ -91,11 +88,8 @@ impl PublishedDockets {
         while let Some(message) = self.messages.next().await? {
             self.received_unix_ms = Some(message.header.received_unix_ms);
             let Some(docket) = message.parse::<DocketMessage>() else { continue };
-            if !self
-                .withdrawals
-                .iter()
-                .any(|it| it.covers(docket.docket.number, message.header.published_unix_ms))
-            {
+            let published_unix_ms = message.header.published_unix_ms;
+            if !self.withdrawals.iter().any(|it| it.covers(docket.docket.number, published_unix_ms)) {
                 return Ok(Some((docket, message.body.len())));
             }
         }

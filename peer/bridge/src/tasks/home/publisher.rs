@@ -54,14 +54,12 @@ pub(super) struct Publisher {
 
 impl Publisher {
     pub(super) fn new(context: RegisterContext, blueprints: Arc<BlueprintKeeper>) -> Self {
-        let history = History::default();
-        let problem = String::new();
         Self {
             context,
             blueprints,
-            history,
+            history: History::default(),
             fork: None,
-            problem,
+            problem: String::new(),
             noted: None,
             refused_at: None,
             searched_claim_unix_ms: 0,
@@ -159,13 +157,8 @@ impl Publisher {
             let caught_up = self.caught_up_incarnation();
             self.history.search(&context).await?;
             // The gate stays closed until the register is compared with what was found.
-            context.register.gate.send_if_modified(|gate| {
-                let is_outdated = matches!(gate, Gate::Open(open, _) if *open != self.history.head);
-                if is_outdated {
-                    *gate = Gate::Held;
-                }
-                is_outdated
-            });
+            let is_outdated = |gate: &Gate| matches!(gate, Gate::Open(open, _) if *open != self.history.head);
+            context.register.set_gate_if(is_outdated, Gate::Held);
             if let Some(incarnation) = caught_up {
                 context.register.searched_incarnation.send_replace(incarnation);
             }
@@ -292,13 +285,8 @@ impl Publisher {
             observed.next = first;
         }
         let mut dockets = context.read_dockets(first..record.height, (!is_first).then(|| head.hash.clone()));
-        register.gate.send_if_modified(|gate| {
-            let is_new = !matches!(gate, Gate::Open(open, _) if *open == head);
-            if is_new {
-                *gate = Gate::Open(head, None);
-            }
-            is_new
-        });
+        let is_new = |gate: &Gate| !matches!(gate, Gate::Open(open, _) if *open == head);
+        register.set_gate_if(is_new, Gate::Open(head.clone(), None));
         let offline = "nothing is published until the peer has caught up with another peer";
         if register.warn_of("offline", bridge.may_publish(channel).then_some(()).ok_or(offline)).is_none() {
             return Ok(());
@@ -321,10 +309,9 @@ impl Publisher {
     }
 
     fn build_note(&self) -> Head {
-        let RegisterContext { bridge, register, channel } = &self.context;
+        let RegisterContext { bridge, register, .. } = &self.context;
         // A register that was lost keeps its last name, under which it is created again.
-        let earlier =
-            bridge.notes.borrow().head(channel, self.context.home()).map(|(_, head)| head.name.clone());
+        let earlier = self.context.head_note().map(|head| head.name);
         let observed = register.observed.lock();
         let has_heartbeat = !bridge.is_heartbeat_refused.load(Ordering::Relaxed);
         Head {
@@ -355,30 +342,25 @@ impl Publisher {
             *last != note && (!is_only_higher || at.elapsed() > bridge.config.heartbeat / 4)
         });
         // A register that has never been published is not offered while it fails.
-        let is_offered = bridge.notes.borrow().head(channel, self.context.home()).is_some();
+        let is_offered = self.context.head_note().is_some();
         let is_due = is_due && (is_offered || note.height > 0 || note.problem.is_empty());
         let may_retry = self.refused_at.is_none_or(|at| at.elapsed() > bridge.config.heartbeat);
         // Before the search the head is not known, and the earlier note is the only record of it.
         if is_due && may_retry && self.history.is_searched() && bridge.may_publish(channel) {
             let published = bridge.publish_note(channel, NoteContent::Head(note.clone())).await;
             self.refused_at = matches!(published, Err(PeerError::Refused(_))).then(Instant::now);
-            if register
-                .warn_of(
-                    "notes",
-                    published.map_err(|error| {
-                        format!("cannot announce the register's latest docket to its copies: {error}")
-                    }),
-                )
-                .is_some()
-            {
+            let published = published.map_err(|error| {
+                format!("cannot announce the register's latest docket to its copies: {error}")
+            });
+            if register.warn_of("notes", published).is_some() {
                 self.noted = Some((Instant::now(), note));
             }
         }
         let looks_healthy = bridge
             .notes
             .borrow()
-            .head(channel, self.context.home())
-            .is_some_and(|(entry, noted)| !entry.note.is_ended && noted.problem.is_empty());
+            .offer(channel, self.context.home())
+            .is_some_and(|head| head.problem.is_empty());
         register.observed.lock().is_note_outdated = looks_healthy && !self.problem.is_empty();
     }
 }

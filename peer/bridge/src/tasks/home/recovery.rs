@@ -6,7 +6,6 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use super::history::History;
-use crate::installation::docket::unix_milliseconds;
 use crate::network::channel::{Topic, peer_name};
 use crate::network::messages::{DocketMessage, Fork, Recall};
 use crate::tasks::context::{CLOCK_MARGIN_MS, RegisterContext, TaskError};
@@ -29,7 +28,7 @@ pub(super) async fn write_back(
     let mut writer = DocketWriter::open(context).await?;
     // What the register lacks was published after its last docket was sealed, so older ones need not be read.
     let last = context.bridge.services.docket(context.id(), writer.next.saturating_sub(1)).await?;
-    let sealed = last.and_then(|docket| u64::try_from(unix_milliseconds(&docket.created_at)?).ok());
+    let sealed = last.and_then(|docket| docket.sealed_unix_ms());
     if let Some(since) = sealed.and_then(|sealed| sealed.checked_sub(CLOCK_MARGIN_MS)) {
         let fork = write_since(context, history, &mut writer, since).await?;
         if fork.map_or(writer.next >= history.head.height, |fork| fork.is_exact) {
@@ -90,9 +89,7 @@ pub(super) async fn recall(context: &RegisterContext, replica: &str) -> Result<(
     if height <= writer.next {
         return Ok(());
     }
-    let labels = vec![channel.label(Topic::Requests)];
-    let origins = vec![replica.to_owned()];
-    let mut messages = bridge.peer.read_new(labels, origins).await?;
+    let mut messages = bridge.peer.read_new(&[channel.label(Topic::Requests)], &[replica]).await?;
     bridge
         .peer
         .send(channel, Topic::Outcomes, &Recall { recall_from: replica.to_owned(), first: writer.next })

@@ -17,8 +17,7 @@ pub(super) const CURSOR: &str = "requests";
 pub(super) async fn answer(context: &RegisterContext) -> Result<Infallible, TaskError> {
     let RegisterContext { bridge, register, channel } = context;
     context.await_publishing().await;
-    let mut requests =
-        bridge.peer.follow(channel.cursor(CURSOR), vec![channel.label(Topic::Requests)]).await?;
+    let mut requests = bridge.peer.follow(channel.cursor(CURSOR), &[channel.label(Topic::Requests)]).await?;
     // Of the last answer: the number of its first docket, and when it was finished, by the peer's clock. It
     // also covers requests that arrived before then.
     let mut answered: Option<(u64, u64)> = None;
@@ -102,16 +101,15 @@ async fn publish_again(
 ) -> Result<(), TaskError> {
     let mut dockets = context.read_dockets(*next..height, None);
     while let Some(docket) = dockets.next().await {
-        // A replica of release aae4963 takes the height in the latest message for the home's, so it must not
-        // be that of a while ago.
+        // A replica that has no note takes the height in the latest message for the home's, so that height
+        // must be current.
         let (record, published) = {
             let observed = context.register.observed.lock();
             (observed.record.clone().ok_or(TaskError::Moved)?, observed.next)
         };
         let message =
             DocketMessage { register: Register { height: published.max(height), ..record }, docket: docket? };
-        *published_unix_ms =
-            context.bridge.peer.send_dated(&context.channel, Topic::Dockets, &message).await?;
+        *published_unix_ms = context.bridge.peer.send(&context.channel, Topic::Dockets, &message).await?;
         *next += 1;
     }
     Ok(())

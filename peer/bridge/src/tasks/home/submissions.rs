@@ -168,14 +168,8 @@ impl Submitter {
         match answer {
             Ok(answer) if answer.status == StatusCode::OK => {
                 self.attempts.lock().note_sent(id, true, until);
-                self.publish_stage(
-                    message,
-                    id,
-                    Stage::Accepted,
-                    "",
-                    &format!("Accepted {}", attempts.acceptances),
-                )
-                .await?;
+                let occasion = format!("Accepted {}", attempts.acceptances);
+                self.publish_stage(message, id, Stage::Accepted, "", &occasion).await?;
                 await_own(until)
             }
             Ok(answer) if self.is_refusal(&submitted, &answer) || is_last => {
@@ -195,14 +189,8 @@ impl Submitter {
                 await_own(until)
             }
             Err(ServiceError::Http(error)) => {
-                self.publish_stage(
-                    message,
-                    id,
-                    Stage::Arrived,
-                    "the home's validator does not answer",
-                    "Silent",
-                )
-                .await?;
+                let reason = "the home's validator does not answer";
+                self.publish_stage(message, id, Stage::Arrived, reason, "Silent").await?;
                 if matches!(error, HttpError::NotSent(..)) {
                     return Err(TaskError::Validator(error));
                 }

@@ -4,7 +4,7 @@
 //! every docket that the bridge writes has come through its peer. If the peer has never received the docket,
 //! the local validator has sealed it.
 
-use crate::installation::docket::{Docket, unix_milliseconds};
+use crate::installation::docket::Docket;
 use crate::network::channel::{Channel, Topic};
 use crate::network::error::PeerError;
 use crate::network::messages::{Cause, DocketMessage};
@@ -15,9 +15,7 @@ pub(super) async fn find_cause(context: &RegisterContext, number: u64) -> Result
     let Some(docket) = context.bridge.services.docket(context.id(), number).await? else {
         return Ok(Cause::Unknown);
     };
-    let sealed = unix_milliseconds(&docket.created_at)
-        .and_then(|sealed| u64::try_from(sealed).ok())
-        .unwrap_or_default();
+    let sealed = docket.sealed_unix_ms().unwrap_or_default();
     let view = context.bridge.view();
     let mut found = None;
     for channel in view.channels_of(context.id()) {
@@ -41,8 +39,8 @@ async fn search(
     docket: &Docket,
     since_unix_ms: u64,
 ) -> Result<Option<Cause>, PeerError> {
-    let labels = vec![channel.label(Topic::Dockets)];
-    let mut messages = context.bridge.peer.read_since(since_unix_ms, labels, Vec::new()).await?;
+    let mut messages =
+        context.bridge.peer.read_since(since_unix_ms, &[channel.label(Topic::Dockets)], &[]).await?;
     let mut found = None;
     while let Some(message) = messages.next().await? {
         if message.parse::<DocketMessage>().is_some_and(|it| it.docket.hash == docket.hash) {
@@ -62,6 +60,6 @@ async fn is_retained(context: &RegisterContext, since_unix_ms: u64) -> Result<bo
         return Ok(bridge.view().floor_unix_ms < since_unix_ms);
     }
     // Retention removes the oldest messages of a private register first.
-    let mut messages = bridge.peer.read_since(0, vec![channel.label(Topic::Dockets)], Vec::new()).await?;
+    let mut messages = bridge.peer.read_since(0, &[channel.label(Topic::Dockets)], &[]).await?;
     Ok(messages.next().await?.is_some_and(|oldest| oldest.header.published_unix_ms < since_unix_ms))
 }

@@ -73,7 +73,7 @@ impl<'a> Follower<'a> {
         let RegisterContext { bridge, register, channel } = self.context;
         register.observed.lock().next = self.writer.next;
         let labels = channel.labels(&[Topic::Dockets, Topic::Outcomes]);
-        let mut messages = bridge.peer.follow(channel.cursor(CURSOR), labels).await?;
+        let mut messages = bridge.peer.follow(channel.cursor(CURSOR), &labels).await?;
         let mut has_caught_up = false;
         loop {
             self.read_note();
@@ -240,8 +240,8 @@ impl<'a> Follower<'a> {
         Ok(())
     }
 
-    /// The replica as its home is told of it. A docket of the local validator is reported as a fork, which a
-    /// home of 0.2.0 understands too.
+    /// The replica as its home is told of it. A docket of the local validator is reported as a fork, so that
+    /// the home still shows the fork after it has sealed further dockets.
     fn chain(&self) -> Chain {
         let cause = self.cause.map_or_default(|(_, cause)| cause);
         let chain = Chain { height: self.writer.next, fork: self.fork, cause };
@@ -295,7 +295,7 @@ impl<'a> Follower<'a> {
             (_, Some(Fork { is_exact: true, .. })) => None,
             // Each step back doubles the distance from the head.
             (_, Some(Fork { at, .. })) => Some(at.saturating_sub(2 * next.saturating_sub(at).max(1))),
-            // A home of release aae4963 tells its head only with a docket.
+            // Without the home's note, only a docket tells its head.
             (None, None) => Some(next.saturating_sub(1)),
             // It may name an earlier height while it publishes dockets again.
             (Some(head), None) if head.height < next && !self.has_note => Some(next - 1),
