@@ -69,17 +69,15 @@ pub(crate) async fn accept_losses(
     let keys = if evidence.is_encrypted() { repository.keys.clone() } else { Keys::default() };
     let repository = &Repository { location: repository.location.clone(), keys };
     for Loss { series: index, part, .. } in judge(evidence).losses {
+        let series = &mut evidence.series[index].series;
         let mut entry = BackupJournalEntry::default();
         let words = match part {
             LostPart::Positions((after, until)) => {
-                entry.accepted_items =
-                    close_gap(repository, &mut evidence.series[index].series, (after, until)).await?;
+                entry.accepted_items = close_gap(repository, series, (after, until)).await?;
                 format!("positions {} to {until}", after + 1)
             }
             LostPart::DamagedPack(pack) => {
-                entry.accepted_items =
-                    close_gap(repository, &mut evidence.series[index].series, (pack.after, pack.until))
-                        .await?;
+                entry.accepted_items = close_gap(repository, series, (pack.after, pack.until)).await?;
                 ObjectName::Pack(pack).to_string()
             }
             LostPart::JournalEntries(ids) => {

@@ -17,7 +17,7 @@ pub(crate) type Stretch = (u64, u64);
 pub(crate) type VersionStamp = (usize, u64);
 
 /// The objects of one peer's store.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Series {
     pub(crate) name: SeriesName,
     /// Not known to be damaged.
@@ -46,15 +46,7 @@ fn find_gaps((mut after, until): Stretch, covered: impl Iterator<Item = Stretch>
 
 impl Series {
     pub(crate) fn new(name: SeriesName) -> Self {
-        Self {
-            name,
-            packs: BTreeSet::new(),
-            records: BTreeSet::new(),
-            damaged: BTreeMap::new(),
-            hidden: BTreeSet::new(),
-            ambiguous: BTreeMap::new(),
-            is_outdated: false,
-        }
+        Self { name, ..Self::default() }
     }
 
     /// Notes an object of a listing. It counts as sound if any version has the right length.

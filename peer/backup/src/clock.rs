@@ -1,6 +1,5 @@
 //! The time of day, which tests replace so that retentions and delays pass without waiting.
 
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -42,11 +41,5 @@ impl Clock {
 impl Default for Clock {
     fn default() -> Self {
         Self::new(sorcha_cli::text::now_unix_ms)
-    }
-}
-
-impl fmt::Debug for Clock {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.debug_tuple("Clock").field(&self.now_unix_ms()).finish()
     }
 }

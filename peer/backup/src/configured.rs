@@ -3,7 +3,6 @@
 
 use std::path::PathBuf;
 
-use hyper_util::rt::TokioIo;
 use sorcha_cli::{Console, Failure};
 use sorcha_client::client::TIMEOUT_DEFAULT;
 use sorcha_client::{Client, PeerConnector};
@@ -12,6 +11,7 @@ use sorcha_settings::{BackupSection, NONE};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::transport::Endpoint;
 
+use crate::calls::open_channel;
 use crate::encryption::Keys;
 use crate::follow::{REPORT_INTERVAL, follow_configured};
 use crate::location::{Address, Location};
@@ -28,15 +28,11 @@ impl ConfiguredBackup {
     /// Returns `None` if `backup.to` is not set, and fails if it is no location. Reads no file.
     pub fn parse(settings: &BackupSection) -> Result<Option<Self>, Failure> {
         let Some(to) = &settings.to else { return Ok(None) };
-        let mut address: Address =
+        let address: Address =
             to.parse().map_err(|advice| Failure::Usage(format!("backup.to is no location: {advice}")))?;
         address.check_not_remote().map_err(|refusal| Failure::Usage(format!("backup.to: {refusal}")))?;
         // The commands in the status must work from any directory.
-        if let Address::Directory(path) = &mut address
-            && let Ok(absolute) = std::path::absolute(path.as_path())
-        {
-            *path = absolute;
-        }
+        let address = address.to_absolute();
         let credentials = settings.credentials.clone();
         let key_file = settings.key_file.clone().or_else(|| settings.is_key_waived.then(|| NONE.into()));
         let location = LocationArgs { address, credentials, key_file };
@@ -102,12 +98,8 @@ pub async fn write_configured(
 pub async fn connect_over(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
 ) -> Result<Client, Failure> {
-    let mut once = Some(TokioIo::new(stream));
-    let connector = tower::service_fn(move |_| {
-        std::future::ready(once.take().ok_or(std::io::Error::from(std::io::ErrorKind::NotConnected)))
-    });
-    let connected = Endpoint::from_static("http://peer").connect_with_connector(connector).await;
-    let channel = connected
+    let channel = open_channel(Endpoint::from_static("http://peer"), stream)
+        .await
         .map_err(|error| Failure::Unreachable(format!("the peer does not answer its writer: {error}")))?;
     Ok(Client::over(channel, "this machine".to_owned(), TIMEOUT_DEFAULT))
 }

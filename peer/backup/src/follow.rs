@@ -148,8 +148,7 @@ impl WriteArgs {
         let options =
             WriterOptions { deletion: self.deletion, network_instance, every: self.find_interval() };
         let writer = Writer::new(options, Clock::default());
-        // Only the operator uses the peer's port. It checks the manifest, and cannot give `none` to the
-        // writer of an earlier release.
+        // Only the operator uses the peer's port. It checks the manifest, and gives no `none`.
         if self.location.key_file.is_some() || !self.peer_port.is_empty() {
             return writer;
         }
@@ -177,8 +176,7 @@ impl<'a, A: PeerConnector> Session<'a, A> {
         }
     }
 
-    /// Asks the peer only once. The report is empty if the peer does not know the location, or is older
-    /// than 0.4.0.
+    /// Asks the peer only once. The report is empty if the peer does not know the location.
     async fn read_earlier_report(&self, client: &Client) -> &BackupReport {
         let read = || async {
             let request = BackupLocationRequest { location: self.report.borrow().location.clone() };
@@ -281,7 +279,7 @@ impl<'a, A: PeerConnector> Session<'a, A> {
                     }
                     pause = RETRY_MIN;
                     shown_state = state;
-                    Box::pin(self.wait_for_run(next_run, writer, console)).await?;
+                    Box::pin(self.wait_for_run(next_run, writer, console)).await;
                     continue;
                 }
                 Ok(Outcome::Waiting(reason)) => reason,
@@ -300,13 +298,8 @@ impl<'a, A: PeerConnector> Session<'a, A> {
 
     /// Verifies and renews the lease until the next run. Returns early if either finds something that a run
     /// must repair or report.
-    async fn wait_for_run(
-        &self,
-        next_run: Instant,
-        writer: &mut Writer,
-        console: &mut Console<'_>,
-    ) -> Result<(), Failure> {
-        while !self.verify(writer, console).await? {
+    async fn wait_for_run(&self, next_run: Instant, writer: &mut Writer, console: &mut Console<'_>) {
+        while !self.verify(writer, console).await {
             if Instant::now() + LEASE_CHECK_INTERVAL >= next_run {
                 sleep_until(next_run).await;
                 break;
@@ -317,23 +310,22 @@ impl<'a, A: PeerConnector> Session<'a, A> {
                 break;
             }
         }
-        Ok(())
     }
 
     /// Verifies some of the packs that are due. Returns whether the result needs a run.
-    async fn verify(&self, writer: &mut Writer, console: &mut Console<'_>) -> Result<bool, Failure> {
+    async fn verify(&self, writer: &mut Writer, console: &mut Console<'_>) -> bool {
         if !writer.plan_verification() {
-            return Ok(false);
+            return false;
         }
         // The next run reports a location that cannot be opened.
-        let Ok(location) = self.args.location.open_read_only() else { return Ok(false) };
+        let Ok(location) = self.args.location.open_read_only() else { return false };
         let verified = Box::pin(writer.verify(&location)).await;
         for damage in &verified.damage {
             let advice =
                 "The writer copies again what the peer still holds. Check the storage with `backup verify`.";
-            writeln!(console.err, "{}: warning: {}. {advice}", console.program, escape::text(damage))?;
+            console.warn(&format!("{damage}. {advice}"));
         }
-        Ok(verified.needs_run)
+        verified.needs_run
     }
 
     async fn run(&self, writer: &mut Writer) -> Result<Outcome, Failure> {

@@ -17,7 +17,7 @@ const CHECKPOINTS_KEPT: usize = 3;
 const JOURNAL_ENTRIES_MAX: usize = 12;
 
 /// A series with all of its content except the transactions.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct LoadedSeries {
     pub(crate) series: Series,
     pub(crate) journal: Journal,
@@ -30,12 +30,12 @@ pub(crate) struct LoadedSeries {
 impl LoadedSeries {
     /// A series without objects.
     pub(crate) fn new(name: SeriesName) -> Self {
-        Self {
-            series: Series::new(name),
-            journal: Journal::default(),
-            checkpoint: BackupCheckpoint::default(),
-            acknowledged: BackupReceipt::default(),
-        }
+        Self { series: Series::new(name), ..Self::default() }
+    }
+
+    /// The time of its latest checkpoint, or else of its start.
+    pub(crate) fn changed_unix_ms(&self) -> u64 {
+        self.checkpoint.written_unix_ms.max(self.series.name.started_unix_ms)
     }
 
     /// Reads the records of a listed series.

@@ -49,7 +49,7 @@ impl Checksum {
 }
 
 /// The objects of one peer's store. Series sort by their start.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct SeriesName {
     pub(crate) started_unix_ms: u64,
     /// The peer's last position at the start. What retention had removed up to there is no gap.
@@ -118,7 +118,7 @@ impl fmt::Display for SeriesName {
 }
 
 /// A pack: the transactions at the positions after `after` and up to `until`. Packs may overlap.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct PackName {
     pub(crate) after: u64,
     pub(crate) until: u64,

@@ -4,7 +4,6 @@ use std::path::Path;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use rustls_pki_types::{CertificateDer, ServerName};
 use sorcha_cli::Failure;
@@ -17,6 +16,8 @@ use sorcha_tls::{CertificateVerifier, HTTP2};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tonic::transport::Endpoint;
+
+use crate::calls::open_channel;
 
 type AnyError = Box<dyn std::error::Error + Send + Sync>;
 
@@ -48,13 +49,9 @@ impl PeerPort {
             tcp.set_nodelay(true)?;
             let server = ServerName::IpAddress(tcp.peer_addr()?.ip().into());
             let tls = TlsConnector::from(Arc::new(config)).connect(server, tcp).await;
-            let mut once = Some(TokioIo::new(tls.map_err(sorcha_tls::explain_refusal)?));
-            let connector = tower::service_fn(move |_| {
-                std::future::ready(once.take().ok_or(std::io::Error::from(std::io::ErrorKind::NotConnected)))
-            });
             // Pings end a call to a peer whose machine has gone.
             let endpoint = Endpoint::from_static("http://peer").http2_keep_alive_interval(TIMEOUT_DEFAULT);
-            Ok::<_, AnyError>(endpoint.connect_with_connector(connector).await?)
+            Ok::<_, AnyError>(open_channel(endpoint, tls.map_err(sorcha_tls::explain_refusal)?).await?)
         };
         let connected = tokio::time::timeout(TIMEOUT_DEFAULT, connecting)
             .await

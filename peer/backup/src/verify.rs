@@ -50,7 +50,7 @@ fn print(verdict: &Verdict, console: &mut Console<'_>) -> Result<(), Failure> {
         verdict.series.iter().map(row),
     )?;
     for warning in &verdict.warnings {
-        writeln!(console.err, "{}: warning: {}", console.program, escape::text(&describe_finding(warning)))?;
+        console.warn(&describe_finding(warning));
     }
     for (word, findings) in [("note", &verdict.notes), ("problem", &verdict.problems)] {
         for finding in findings {

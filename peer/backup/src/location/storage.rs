@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use bytes::Bytes;
-use sorcha_cli::{Failure, text};
+use sorcha_cli::Failure;
 
 /// One version of an object, or a delete marker.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,18 +38,6 @@ pub(crate) enum Deletion {
 pub(crate) enum Refusal {
     Locked { until_unix_ms: Option<u64> },
     Denied { right: &'static str },
-}
-
-impl fmt::Display for Refusal {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match *self {
-            Self::Locked { until_unix_ms: Some(time) } => {
-                write!(out, "it is locked until {}", text::second(time))
-            }
-            Self::Locked { until_unix_ms: None } => write!(out, "it is locked"),
-            Self::Denied { right } => write!(out, "the backup writer lacks the right {right}"),
-        }
-    }
 }
 
 /// Why a lock cannot be read or extended.

@@ -72,7 +72,7 @@ fn list_backed_up_memberships(sources: &[&LoadedSeries], uri: &str) -> BTreeSet<
 /// rest belong to other applications, also where their names are equal.
 fn find_latest(sources: &[&LoadedSeries], uri: &str) -> BTreeMap<String, BackedUpCursor> {
     let mut sources = sources.to_vec();
-    sources.sort_by_key(|source| source.checkpoint.written_unix_ms.max(source.series.name.started_unix_ms));
+    sources.sort_by_key(|source| source.changed_unix_ms());
     let mut cursors = BTreeMap::new();
     for LoadedSeries { series, checkpoint, .. } in sources {
         let is_own = series.name.is_of(uri);

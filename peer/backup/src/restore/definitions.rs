@@ -10,11 +10,21 @@ use sorcha_registers::{Declaration, RegisterId};
 pub(super) fn merge_definitions<'a>(
     registers: impl IntoIterator<Item = &'a BackedUpRegister>,
 ) -> BTreeMap<RegisterId, Declaration> {
-    let mut merged: BTreeMap<RegisterId, Declaration> = BTreeMap::new();
+    merge_declarations(registers, Declaration::id)
+}
+
+pub(super) fn merge_declarations<'a, K: Ord>(
+    registers: impl IntoIterator<Item = &'a BackedUpRegister>,
+    key_of: fn(&Declaration) -> K,
+) -> BTreeMap<K, Declaration> {
+    let mut merged: BTreeMap<K, Declaration> = BTreeMap::new();
     let encoded = registers.into_iter().flat_map(|register| &register.declarations);
     for signed in encoded.filter_map(|it| declaration::from_proto(it).ok()) {
         let new = &*signed.declaration;
-        merged.entry(new.id()).and_modify(|known| *known = known.merged(new)).or_insert_with(|| new.clone());
+        merged
+            .entry(key_of(new))
+            .and_modify(|known| *known = known.merged(new))
+            .or_insert_with(|| new.clone());
     }
     merged
 }

@@ -212,7 +212,7 @@ impl<'a> InitialRestore<'a> {
         let plan = Box::pin(RollbackPlan::read(client, &backup, args)).await?;
         let mut restored =
             restore_awaiting_roles(backup, client, &plan.args, &ROLE_PAUSES, on_progress).await?;
-        plan.save(client, &mut restored).await?;
+        plan.save(client, &restored).await?;
         restored.warnings.extend(plan.list_doubts().into_iter().chain(notes));
         if restored.of_revoked_signers > 0 {
             self.spread_revoked_history(repository, &mut restored).await;
@@ -240,7 +240,6 @@ impl<'a> InitialRestore<'a> {
             return Ok(());
         }
         let fingerprints: Vec<String> = unknown.iter().map(|root| fingerprint_of(root)).collect();
-        // Operators before 0.4.0 look for the words "waits for roots".
         let message = format!(
             "the restore waits for roots in the backup that the peer does not trust: {}",
             fingerprints.join(", ")

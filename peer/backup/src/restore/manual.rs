@@ -5,7 +5,6 @@ use sorcha_cli::{Console, Failure, Format};
 use sorcha_client::PeerConnector;
 
 use super::backup::Backup;
-use super::outcome::print_warnings;
 use super::rollback::RollbackPlan;
 use super::target::RestoreTarget as _;
 use crate::inspect::fingerprint_of;
@@ -53,9 +52,9 @@ pub(crate) async fn restore(
     let is_other_network =
         members.has_roster && !roots.is_empty() && roots.iter().all(|root| !trusted.contains(root));
     if is_other_network {
-        writeln!(console.err, "{program}: warning: the peer does not trust any root in the backup")?;
+        console.warn("the peer does not trust any root in the backup");
     } else {
-        print_warnings(&members.notes, console)?;
+        members.notes.iter().for_each(|note| console.warn(note));
         for root in roots.iter().filter(|root| !trusted.contains(root)) {
             writeln!(
                 console.err,
@@ -68,7 +67,7 @@ pub(crate) async fn restore(
     let mut progress = Progress::start();
     let mut restored = Box::pin(backup.restore(&client, args, |message| progress.show(&message))).await?;
     drop(progress);
-    plan.save(&client, &mut restored).await?;
+    plan.save(&client, &restored).await?;
     if restored.of_revoked_signers > 0 && !args.revoked_only {
         restored.warnings.push(format!(
             "{} transactions are signed with revoked certificates. Run `{program} backup restore {location} --revoked-only` on every other peer.",

@@ -77,15 +77,23 @@ impl Restored {
                 self.damage.extend(there.damage);
                 self.add_refusals(there.refusals);
             }
-            Err(failure) => self.add_refusals([RestoreRefusal {
-                cause: "other-peer".to_owned(),
-                reason: format!(
+            Err(failure) => {
+                let reason = format!(
                     "a peer lacks the transactions of revoked signers until you restore again: {failure}"
-                ),
-                count: self.of_revoked_signers,
-                by_present_retention: false,
-            }]),
+                );
+                self.add_refusal("other-peer", reason, self.of_revoked_signers);
+            }
         }
+    }
+
+    /// Counts transactions that no peer was offered.
+    pub(super) fn add_refusal(&mut self, cause: &str, reason: String, count: u64) {
+        self.add_refusals([RestoreRefusal {
+            cause: cause.to_owned(),
+            reason,
+            count,
+            by_present_retention: false,
+        }]);
     }
 
     /// The warning about the transactions that belong to an accepted loss, if the peer has refused any.
@@ -171,7 +179,7 @@ impl Restored {
     }
 
     pub(crate) fn print(&self, format: Format, console: &mut Console<'_>) -> Result<(), Failure> {
-        print_warnings(&self.warnings, console)?;
+        self.warnings.iter().for_each(|warning| console.warn(warning));
         if format != Format::Table {
             return console.value(format, self);
         }
@@ -181,11 +189,4 @@ impl Restored {
         }
         Ok(())
     }
-}
-
-pub(super) fn print_warnings(warnings: &[String], console: &mut Console<'_>) -> Result<(), Failure> {
-    for warning in warnings {
-        writeln!(console.err, "{}: warning: {}", console.program, escape::text(warning))?;
-    }
-    Ok(())
 }

@@ -4,24 +4,20 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use sorcha_cli::Failure;
-use sorcha_peer_core::sha256::sha256;
 use sorcha_proto::v1::RestoreState;
 
 use super::target::RestoreTarget;
 use crate::names::{ObjectName, PackName, SeriesName};
+use crate::verdict::mark_path;
 
 /// A restore that is killed repeats about this much work. Each save costs the peer a synced write. Guess.
 pub(super) const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Stands for a pack's content, because the path of a pack has its hash.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct PackId(u64);
+pub(super) type PackId = u64;
 
-impl PackId {
-    pub(super) fn of(series: &SeriesName, pack: PackName) -> Self {
-        let hash = sha256(&[series.path_of(&ObjectName::Pack(pack)).as_bytes()]);
-        Self(u64::from_be_bytes(*hash.first_chunk().expect("SHA-256 has 32 bytes")))
-    }
+pub(super) fn identify_pack(series: &SeriesName, pack: PackName) -> PackId {
+    mark_path(&series.path_of(&ObjectName::Pack(pack)))
 }
 
 /// The packs of which the peer holds every transaction.
@@ -36,7 +32,7 @@ pub(super) struct TakenPacks {
 impl TakenPacks {
     pub(super) async fn read(target: &impl RestoreTarget) -> Result<Self, Failure> {
         let mut state = target.read_restore_state().await?;
-        let ids: BTreeSet<PackId> = std::mem::take(&mut state.packs).into_iter().map(PackId).collect();
+        let ids: BTreeSet<PackId> = std::mem::take(&mut state.packs).into_iter().collect();
         Ok(Self { state, saved_count: ids.len(), ids, saved_at: Instant::now() })
     }
 
@@ -55,7 +51,7 @@ impl TakenPacks {
     /// Saves the packs in the peer, if there are new ones.
     pub(super) async fn save(&mut self, target: &impl RestoreTarget) -> Result<(), Failure> {
         if self.ids.len() != self.saved_count {
-            let packs = self.ids.iter().map(|id| id.0).collect();
+            let packs = self.ids.iter().copied().collect();
             target.save_restore_state(RestoreState { packs, ..self.state.clone() }).await?;
             self.saved_count = self.ids.len();
             self.saved_at = Instant::now();

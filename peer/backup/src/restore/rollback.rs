@@ -6,24 +6,22 @@ use sorcha_cli::confirm::Effect;
 use sorcha_cli::{Failure, text};
 use sorcha_client::Client;
 use sorcha_peer_core::types::bounds::PUBLISHED_AHEAD_MS_MAX;
-use sorcha_proto::v1::{ReadTransactionsRequest, Rollback};
+use sorcha_proto::v1::Rollback;
 use sorcha_registers::{full_name, trust_domain_of};
 
 use super::backup::Backup;
 use super::outcome::Restored;
 use super::target::RestoreTarget as _;
 use super::undone::selects;
-use crate::calls::{Peer as _, describe};
+use crate::calls::{describe, read_headers};
 use crate::options::RestoreArgs;
-use crate::pack::Pack;
 
 /// The rollbacks that a peer remembers. The oldest are forgotten, long after a writer has recorded them.
 /// Guess.
 const ROLLBACKS_MAX: usize = 64;
-const NOT_REMEMBERED: &str = "the peer is older than 0.4.0, and cannot remember what --until has undone: back up to a new location, or \
-    the next restore brings those transactions back";
 
 /// A restore's effect on the rollbacks of its peer.
+#[derive(Default)]
 pub(super) struct RollbackPlan {
     /// The options to restore with.
     pub(super) args: RestoreArgs,
@@ -44,13 +42,7 @@ impl RollbackPlan {
         backup: &Backup<'_>,
         args: &RestoreArgs,
     ) -> Result<Self, Failure> {
-        let mut plan = Self {
-            args: args.clone(),
-            registers: Vec::new(),
-            earlier: Vec::new(),
-            kept: 0,
-            undone_end_unix_ms: None,
-        };
+        let mut plan = Self { args: args.clone(), ..Self::default() };
         if args.revoked_only {
             return Ok(plan);
         }
@@ -120,7 +112,7 @@ impl RollbackPlan {
     }
 
     /// Has the peer remember the rollback that the restore has made, and withdraw those that it has replaced.
-    pub(super) async fn save(&self, client: &Client, restored: &mut Restored) -> Result<(), Failure> {
+    pub(super) async fn save(&self, client: &Client, restored: &Restored) -> Result<(), Failure> {
         let has_undone = restored.left_out > 0 && restored.stored + restored.present > 0;
         let new = self.args.until.zip(self.undone_end_unix_ms).filter(|_| has_undone);
         let completes = self.args.until.is_none() && self.args.skip_series.is_empty();
@@ -140,11 +132,7 @@ impl RollbackPlan {
             state.rollbacks.push(Rollback { until_unix_ms, made_unix_ms, registers, ..Rollback::default() });
         }
         state.rollbacks.drain(..state.rollbacks.len().saturating_sub(ROLLBACKS_MAX));
-        client.save_restore_state(state).await?;
-        if client.read_restore_state().await?.rollbacks.is_empty() {
-            restored.warnings.push(NOT_REMEMBERED.to_owned());
-        }
-        Ok(())
+        client.save_restore_state(state).await
     }
 
     /// Fails if `--until` has changed nothing in a peer that holds later transactions, unless the restore was
@@ -174,10 +162,7 @@ async fn count_later(
     let mut earliest_unix_ms = u64::MAX;
     let mut after = 0;
     while after < head {
-        let request =
-            ReadTransactionsRequest { after, until: head, headers_only: true, stored_since_unix_ms };
-        let pack = Pack::of(client.read_transactions(request).await?)
-            .map_err(|how| Failure::Failed(format!("the peer's answer {how}")))?;
+        let pack = read_headers(client, (after, head), stored_since_unix_ms).await?;
         for (envelope, _) in pack.transactions() {
             let header = envelope.header();
             if header.published.as_unix_ms() > unix_ms && selects(registers, &header.register) {

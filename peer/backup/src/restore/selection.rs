@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use sorcha_proto::declaration;
-use sorcha_proto::v1::{BackedUpRegister, BackupSource, RestoreRefusal};
+use sorcha_proto::v1::{BackedUpRegister, BackupSource};
 use sorcha_registers::{Declaration, Role, full_name, trust_domain_of};
 
+use super::definitions::merge_declarations;
 use super::given_up::GivenUp;
 use super::outcome::Restored;
 use super::revocations::{Revocations, SignerStanding};
@@ -37,17 +37,8 @@ pub(super) struct Selection<'a> {
 
 /// The merged declarations of each private register, by its full name.
 pub(super) fn merge_registers(sources: &[&LoadedSeries]) -> BTreeMap<String, Declaration> {
-    let mut merged: BTreeMap<String, Declaration> = BTreeMap::new();
     let registers = sources.iter().flat_map(|source| source.journal.registers.values());
-    for signed in registers.flat_map(|it| &it.declarations).filter_map(|it| declaration::from_proto(it).ok())
-    {
-        let new = &*signed.declaration;
-        merged
-            .entry(new.name.clone())
-            .and_modify(|known| *known = known.merged(new))
-            .or_insert_with(|| new.clone());
-    }
-    merged
+    merge_declarations(registers, |declaration| declaration.name.clone())
 }
 
 impl<'a> Selection<'a> {
@@ -134,13 +125,7 @@ impl<'a> Selection<'a> {
                 return false;
             }
             if let Some(reason) = standing.describe_refusal() {
-                let cause = "revoked".to_owned();
-                restored.add_refusals([RestoreRefusal {
-                    cause,
-                    reason,
-                    count: 1,
-                    by_present_retention: false,
-                }]);
+                restored.add_refusal("revoked", reason, 1);
                 return false;
             }
             restored.of_revoked_signers += u64::from(*standing == SignerStanding::RevokedLater);

@@ -80,11 +80,7 @@ impl RestoreTarget for RecordingPeer {
         if self.fails_at.get().is_some_and(|number| numbers.contains(&number)) {
             return Err(Failure::failed("the connection broke"));
         }
-        let unknown = RestoreRefusal {
-            cause: "register".to_owned(),
-            count: numbers.len() as u64,
-            ..RestoreRefusal::default()
-        };
+        let unknown = refusal("register", numbers.len());
         if let Some(refusal) = self.refusal.take().or(self.lacks_register.then_some(unknown)) {
             return Ok(RestoreResult { refusals: vec![refusal], ..RestoreResult::default() });
         }
@@ -115,6 +111,10 @@ impl RestoreTarget for RecordingPeer {
     }
 }
 
+fn refusal(cause: &str, count: usize) -> RestoreRefusal {
+    RestoreRefusal { cause: cause.to_owned(), count: count as u64, ..RestoreRefusal::default() }
+}
+
 fn issue_certificate() -> Bytes {
     let now = Timestamp::now();
     let authority = Authority::generate("example.org", now, ROOT_VALIDITY).unwrap();
@@ -143,6 +143,15 @@ impl TestBackup {
             header: TransactionHeader::default(),
             _directory: directory,
         }
+    }
+
+    /// All its transactions are of the private register with this id.
+    async fn create_private(id: RegisterId) -> Self {
+        let mut backup = Self::create().await;
+        backup.header.register = "\0".to_owned();
+        backup.header.private_id = Bytes::copy_from_slice(&id.0);
+        backup.header.private_name = "example.org/orders".to_owned();
+        backup
     }
 
     /// Writes a series between two times, with packs for these positions. Its cursor is marked with the first
@@ -313,11 +322,7 @@ async fn expiry_is_a_failure_only_under_an_earlier_retention() {
     let peer = RecordingPeer::default();
     backup.write_series("root", (10, 20), &[(0, 2)]).await;
     for (by_present_retention, expired) in [(true, 2), (false, 0)] {
-        peer.refusal.set(Some(RestoreRefusal {
-            count: 2,
-            by_present_retention,
-            ..RestoreRefusal::default()
-        }));
+        peer.refusal.set(Some(RestoreRefusal { by_present_retention, ..refusal("retention", 2) }));
         let restored = backup.restore(&peer, &RestoreArgs::default()).await.unwrap();
         assert_eq!((restored.is_complete(), restored.expired), (by_present_retention, expired));
         assert_eq!(peer.is_partial.get(), !by_present_retention);
@@ -330,11 +335,7 @@ async fn the_operators_restore_is_complete_once_a_scaled_away_writer_has_its_rol
     let peer = RecordingPeer::default();
     let args = RestoreArgs::default();
     backup.write_series("root", (10, 20), &[(0, 2)]).await;
-    peer.refusal.set(Some(RestoreRefusal {
-        cause: "writer".to_owned(),
-        count: 2,
-        ..RestoreRefusal::default()
-    }));
+    peer.refusal.set(Some(refusal("writer", 2)));
     let restored =
         restore_awaiting_roles(backup.read().await, &peer, &args, &[Duration::ZERO], drop).await.unwrap();
     assert!(restored.is_complete() && restored.stored == 2, "{restored:?}");
@@ -418,13 +419,7 @@ fn a_restore_is_incomplete_if_another_peer_lacks_the_revoked_history() {
 
 #[tokio::test]
 async fn transactions_are_given_up_with_the_lost_definition_of_their_register() {
-    let header = TransactionHeader {
-        register: "\0".to_owned(),
-        private_id: Bytes::from_static(&[3; 16]),
-        private_name: "example.org/orders".to_owned(),
-        ..TransactionHeader::default()
-    };
-    let backup = TestBackup { header, ..TestBackup::create().await };
+    let backup = TestBackup::create_private(RegisterId([3; 16])).await;
     let peer = RecordingPeer { lacks_register: true, ..RecordingPeer::default() };
     let args = RestoreArgs::default();
     let mut loaded = backup.write_series("root", (10, 20), &[(0, 2)]).await;
@@ -460,13 +455,7 @@ fn define_register(members: &[&str]) -> (RegisterId, BackedUpRegister) {
 async fn only_what_an_outdated_definition_does_not_allow_is_given_up() {
     for (members, is_given_up) in [(vec![FOUNDER], true), (vec![FOUNDER, PEER], false)] {
         let (id, register) = define_register(&members);
-        let header = TransactionHeader {
-            register: "\0".to_owned(),
-            private_id: Bytes::copy_from_slice(&id.0),
-            private_name: register.name.clone(),
-            ..TransactionHeader::default()
-        };
-        let backup = TestBackup { header, ..TestBackup::create().await };
+        let backup = TestBackup::create_private(id).await;
         let erasure = Erasure {
             network: "ledger".to_owned(),
             register: id,

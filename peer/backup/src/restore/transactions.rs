@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 use super::outcome::{REMOVED_WRITER, Restored};
 use super::replaced::PackGroup;
-use super::resume::{PackId, SAVE_INTERVAL, TakenPacks};
+use super::resume::{PackId, SAVE_INTERVAL, TakenPacks, identify_pack};
 use super::selection::Selection;
 use super::target::RestoreTarget;
 use crate::loaded::LoadedSeries;
@@ -92,20 +92,17 @@ impl PendingBatch {
         self.bytes += name.checksum.bytes;
         let mut repeated = 0;
         for (envelope, transaction) in pack.transactions() {
-            if self.ids.insert(envelope.id()) {
-                add_to_batch(&mut self.batch, transaction.position, envelope, transaction.body.clone());
-                if selection.given_up.has_transaction(envelope) {
-                    add_to_batch(
-                        &mut self.given_up,
-                        transaction.position,
-                        envelope,
-                        transaction.body.clone(),
-                    );
-                } else if selection.removals.voids(envelope.header()) {
-                    add_to_batch(&mut self.void, transaction.position, envelope, transaction.body.clone());
-                }
-            } else {
+            if !self.ids.insert(envelope.id()) {
                 repeated += 1;
+                continue;
+            }
+            let add_to =
+                |batch| add_to_batch(batch, transaction.position, envelope, transaction.body.clone());
+            add_to(&mut self.batch);
+            if selection.given_up.has_transaction(envelope) {
+                add_to(&mut self.given_up);
+            } else if selection.removals.voids(envelope.header()) {
+                add_to(&mut self.void);
             }
         }
         repeated
@@ -173,7 +170,7 @@ impl<'a, T: RestoreTarget> TransactionSender<'a, T> {
     ) -> Vec<(&'s LoadedSeries, PackGroup)> {
         let mut unsent = Vec::new();
         for &source in sources {
-            let id_of = |name: PackName| PackId::of(&source.series.name, name);
+            let id_of = |name: PackName| identify_pack(&source.series.name, name);
             let packs = || source.series.packs.iter().copied();
             if selection.can_resume() {
                 for PackGroup { outer, inner } in PackGroup::arrange(packs()) {
@@ -244,7 +241,8 @@ impl<'a, T: RestoreTarget> TransactionSender<'a, T> {
         replaced: &[PackName],
         selection: &Selection<'_>,
     ) -> Result<(), Failure> {
-        let ids = || replaced.iter().copied().chain([name]).map(|one| PackId::of(&source.series.name, one));
+        let ids =
+            || replaced.iter().copied().chain([name]).map(|one| identify_pack(&source.series.name, one));
         let missed = pack.count_missed();
         if name.awaits_signatures() {
             // Other packs have the remaining transactions, with their new signatures.

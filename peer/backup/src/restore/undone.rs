@@ -39,10 +39,9 @@ impl<'a> Rollbacks<'a> {
     /// The rollback that has undone a transaction of this series. A return to the time before a rollback also
     /// undoes that rollback.
     pub(super) fn find(&self, source: &LoadedSeries, header: &Header) -> Option<&'a Rollback> {
-        let changed_unix_ms = source.checkpoint.written_unix_ms.max(source.series.name.started_unix_ms);
         let mut horizon_unix_ms = self.until_unix_ms;
         for &rollback in &self.all {
-            let has_ended = changed_unix_ms <= rollback.recorded_unix_ms
+            let has_ended = source.changed_unix_ms() <= rollback.recorded_unix_ms
                 && !source.journal.rollbacks.contains_key(&rollback.made_unix_ms);
             if has_ended
                 && rollback.made_unix_ms <= horizon_unix_ms

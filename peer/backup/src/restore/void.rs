@@ -21,7 +21,7 @@ impl FinalRemovals {
     /// writer of the present one.
     pub(super) fn of(sources: &[&LoadedSeries]) -> Self {
         let mut sources = sources.to_vec();
-        sources.sort_by_key(|it| it.checkpoint.written_unix_ms.max(it.series.name.started_unix_ms));
+        sources.sort_by_key(|source| source.changed_unix_ms());
         let registers = sources.iter().flat_map(|source| source.journal.registers.values());
         let latest: BTreeMap<RegisterId, Declaration> =
             registers.flat_map(|register| merge_definitions([register])).collect();

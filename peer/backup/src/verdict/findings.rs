@@ -1,5 +1,7 @@
 //! The verdict on a backup, and the losses in it that an administrator can accept.
 
+use std::fmt::Display;
+
 use serde::Serialize;
 use sorcha_proto::v1::{BackupFinding, BackupReport};
 
@@ -93,6 +95,21 @@ impl Verdict {
         report.locked_objects = paths.take(OBJECTS_REPORTED_MAX).cloned().collect();
         report.pending_erasures = self.pending_erasures;
         report.encrypted = self.has_key;
+    }
+}
+
+/// `message` is the rest of a sentence about `path`.
+pub(crate) fn finding(
+    kind: &str,
+    path: impl Display,
+    message: impl Into<String>,
+    advice: &str,
+) -> BackupFinding {
+    BackupFinding {
+        kind: kind.to_owned(),
+        path: path.to_string(),
+        message: message.into(),
+        advice: advice.to_owned(),
     }
 }
 

@@ -29,8 +29,8 @@ fn hash_path(path: &str) -> [u8; 16] {
     Checksum::of(path.as_bytes()).hash
 }
 
-/// The number by which a journal accepts the loss of the object at this path.
-pub(super) fn mark_path(path: &str) -> u64 {
+/// The number by which journals and the state of a restore name the object at this path.
+pub(crate) fn mark_path(path: &str) -> u64 {
     Checksum::of(path.as_bytes()).short_hash()
 }
 

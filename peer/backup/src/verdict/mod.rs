@@ -20,7 +20,8 @@ mod verifier;
 
 pub(crate) use self::erased::BodySearch;
 pub(crate) use self::evidence::Evidence;
-pub(crate) use self::findings::{Loss, LostPart, SeriesSummary, Verdict, describe_finding};
+pub(crate) use self::findings::{Loss, LostPart, SeriesSummary, Verdict, describe_finding, finding};
+pub(crate) use self::listing::mark_path;
 pub(crate) use self::rules::judge;
 pub(crate) use self::signatures::{Roots, mark_register};
 pub(crate) use self::verifier::{Verified, Verifier};

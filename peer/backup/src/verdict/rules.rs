@@ -10,7 +10,7 @@ use sorcha_proto::declaration;
 use sorcha_proto::v1::{BackedUpRegister, BackupFinding};
 
 use super::evidence::Evidence;
-use super::findings::{ERASURE_OVERDUE, Loss, LostPart, SeriesSummary, Verdict};
+use super::findings::{ERASURE_OVERDUE, Loss, LostPart, SeriesSummary, Verdict, finding};
 use super::listing::mark_path;
 use super::signatures::{CheckedPack, SignatureFault};
 use crate::catalog::Stretch;
@@ -36,15 +36,6 @@ const KEEP_INVALID: &str = "Delete nothing: a restore skips only what is invalid
 const AWAIT_DATE: &str = "Check this machine's clock. If it is right, the signer's clock was ahead. Delete nothing: restore the rest \
     when you need it, and restore again after that date.";
 
-fn finding(kind: &str, path: &str, message: &str, advice: &str) -> BackupFinding {
-    BackupFinding {
-        kind: kind.to_owned(),
-        path: path.to_owned(),
-        message: message.to_owned(),
-        advice: advice.to_owned(),
-    }
-}
-
 fn report_loss(verdict: &mut Verdict, finding: BackupFinding, series: usize, part: LostPart) {
     verdict.problems.push(finding.clone());
     verdict.losses.push(Loss { finding, series, part });
@@ -55,12 +46,8 @@ pub(crate) fn judge(evidence: &Evidence) -> Verdict {
     let mut verdict = Verdict { has_key: !evidence.keys.is_empty(), ..Verdict::default() };
     if !evidence.series.iter().any(LoadedSeries::has_checkpoint) {
         let message = "has no run that has ended, so any part of the peer's transactions may be missing";
-        verdict.problems.push(finding(
-            "unfinished",
-            &evidence.location,
-            message,
-            "Let `backup write` finish.",
-        ));
+        let advice = "Let `backup write` finish.";
+        verdict.problems.push(finding("unfinished", &evidence.location, message, advice));
     }
     let mut missing = evidence.expected_series();
     for (index, loaded) in evidence.series.iter().enumerate() {
@@ -98,7 +85,7 @@ pub(crate) fn judge(evidence: &Evidence) -> Verdict {
     judge_unreadable_objects(evidence, newest, &mut verdict);
     if let Some(warning) = &evidence.remarks.warning {
         let message = format!("has incomplete access settings: {warning}");
-        verdict.warnings.push(finding("versions", &evidence.location, &message, ""));
+        verdict.warnings.push(finding("versions", &evidence.location, message, ""));
     }
     verdict
 }
@@ -159,12 +146,8 @@ impl<'a> SeriesRules<'a> {
             self.report(finding("gap", &self.name, message, COPY_AGAIN), LostPart::JournalEntries(lost));
         }
         for words in &self.loaded.journal.accepted_losses {
-            self.verdict.notes.push(finding(
-                "accepted",
-                &self.name,
-                &format!("has an accepted loss: {words}"),
-                "",
-            ));
+            let message = format!("has an accepted loss: {words}");
+            self.verdict.notes.push(finding("accepted", &self.name, message, ""));
         }
     }
 
@@ -172,8 +155,7 @@ impl<'a> SeriesRules<'a> {
         let loaded = self.loaded;
         for (object, how) in &loaded.series.damaged {
             let path = loaded.series.name.path_of(object);
-            let describe =
-                |end: &str, advice: &str| finding("damaged", &path, &format!("{how}{end}"), advice);
+            let describe = |end: &str, advice: &str| finding("damaged", &path, format!("{how}{end}"), advice);
             match object {
                 ObjectName::Pack(pack) if loaded.series.has_replaced(pack) => {
                     self.verdict.notes.push(describe("; other packs have its transactions", ""));
@@ -203,7 +185,7 @@ impl<'a> SeriesRules<'a> {
                     "awaits new signatures for {} transactions that were signed without a valid certificate",
                     until - after
                 );
-                let found = finding("unchecked", &self.name, &message, AWAIT_SIGNATURES);
+                let found = finding("unchecked", &self.name, message, AWAIT_SIGNATURES);
                 self.report(found, LostPart::Positions((after, until)));
                 continue;
             }
@@ -215,10 +197,7 @@ impl<'a> SeriesRules<'a> {
             };
             let lost = self.describe_transactions((after, until));
             let message = format!("has no pack for positions {} to {until}: {lost} {state}", after + 1);
-            self.report(
-                finding("gap", &self.name, &message, COPY_AGAIN),
-                LostPart::Positions((after, until)),
-            );
+            self.report(finding("gap", &self.name, message, COPY_AGAIN), LostPart::Positions((after, until)));
         }
     }
 
@@ -247,12 +226,8 @@ impl<'a> SeriesRules<'a> {
             match fault {
                 SignatureFault::Unchecked | SignatureFault::OutsideValidity => unchecked.push(*mark),
                 SignatureFault::Invalid(why) => {
-                    let found = finding(
-                        "invalid",
-                        &self.name,
-                        &format!("has the invalid {item}: {why}"),
-                        KEEP_INVALID,
-                    );
+                    let message = format!("has the invalid {item}: {why}");
+                    let found = finding("invalid", &self.name, message, KEEP_INVALID);
                     self.report(found, LostPart::Items(format!("the {item}"), vec![*mark]));
                 }
             }
@@ -267,13 +242,13 @@ impl<'a> SeriesRules<'a> {
                 let message = format!(
                     "lacks up to {missed} transactions that the peer had removed before they were copied"
                 );
-                self.verdict.notes.push(finding("missed", &path, &message, ""));
+                self.verdict.notes.push(finding("missed", &path, message, ""));
             }
             if let Some((first, marks)) = &checked.invalid
                 && marks.iter().any(is_open)
             {
                 let words = format!("{} invalid transactions, such as {first}", marks.len());
-                let found = finding("invalid", &path, &format!("has {words}"), KEEP_INVALID);
+                let found = finding("invalid", &path, format!("has {words}"), KEEP_INVALID);
                 self.report(found, LostPart::Items(words, marks.clone()));
             }
         }
@@ -281,7 +256,7 @@ impl<'a> SeriesRules<'a> {
             let words = format!("{} signatures that cannot be checked", unchecked.len());
             let message = format!("has {words}, because no root in the backup confirms their certificates");
             self.report(
-                finding("unchecked", &self.name, &message, KEEP_UNCHECKED),
+                finding("unchecked", &self.name, message, KEEP_UNCHECKED),
                 LostPart::Items(words, unchecked),
             );
         }
@@ -304,7 +279,7 @@ impl<'a> SeriesRules<'a> {
         if !items.is_empty() {
             let words =
                 format!("{} transactions whose certificates had expired or were not valid yet", items.len());
-            let found = finding("unchecked", &self.name, &format!("has {words}"), COPY_NEW_SIGNATURES);
+            let found = finding("unchecked", &self.name, format!("has {words}"), COPY_NEW_SIGNATURES);
             self.report(found, LostPart::Items(words, items.into_iter().collect()));
         }
     }
@@ -325,7 +300,7 @@ impl<'a> SeriesRules<'a> {
         if !items.is_empty() {
             let words = format!("the erasures of {} transactions", items.len());
             let message = format!("lacks {words} that have no body, so a peer refuses those transactions");
-            let found = finding("missing-erasure", &self.name, &message, COPY_AGAIN);
+            let found = finding("missing-erasure", &self.name, message, COPY_AGAIN);
             self.report(found, LostPart::Items(words, items.into_iter().collect()));
         }
     }
@@ -339,13 +314,13 @@ impl<'a> SeriesRules<'a> {
         if let Some(date) = published.filter(is_future).map(text::second) {
             let message = format!("has transactions dated in the future, up to {date}");
             let advice = "A restore brings them back, but the other peers accept them only at their date.";
-            self.verdict.warnings.push(finding("future", &self.name, &message, advice));
+            self.verdict.warnings.push(finding("future", &self.name, message, advice));
         }
         let declared = self.loaded.journal.registers.values().filter_map(find_awaited_date).max();
         if let Some(date) = declared.filter(is_future).map(text::second) {
             let message =
                 format!("has register definitions dated in the future, up to {date}, which a peer refuses");
-            self.verdict.problems.push(finding("future", &self.name, &message, AWAIT_DATE));
+            self.verdict.problems.push(finding("future", &self.name, message, AWAIT_DATE));
         }
     }
 
@@ -356,7 +331,7 @@ impl<'a> SeriesRules<'a> {
                 "has {count} objects that were deleted or overwritten, and are read from earlier versions"
             );
             let advice = "Check who can write to the bucket. Run `backup write` before a lifecycle rule removes those versions.";
-            self.verdict.warnings.push(finding("hidden", &self.name, &message, advice));
+            self.verdict.warnings.push(finding("hidden", &self.name, message, advice));
         }
     }
 
@@ -403,12 +378,8 @@ fn judge_erasures(evidence: &Evidence, verdict: &mut Verdict) {
                 let message = "is damaged, and may quote erased bodies whose delay has passed";
                 let advice =
                     "`backup write` deletes it once it is not locked, and is replaced or accepted as lost.";
-                verdict.problems.push(finding(
-                    ERASURE_OVERDUE,
-                    &series.name.path_of(object),
-                    message,
-                    advice,
-                ));
+                let path = series.name.path_of(object);
+                verdict.problems.push(finding(ERASURE_OVERDUE, &path, message, advice));
             }
         }
     }
@@ -420,7 +391,7 @@ fn judge_erasures(evidence: &Evidence, verdict: &mut Verdict) {
             count => format!("and {count} other objects keep erased bodies until their locks end, by {end}"),
         };
         let advice = "`backup write` drops them then. A restore does not bring them back.";
-        verdict.warnings.push(finding("erasure-locked", first, &message, advice));
+        verdict.warnings.push(finding("erasure-locked", first, message, advice));
     }
     let is_dropped = |register, id: &[u8; 32]| {
         evidence.overdue.wanted.contains(register, id) && !overdue.contains(&prefix_of(id))
@@ -473,7 +444,7 @@ fn judge_unreadable_objects(evidence: &Evidence, newest: usize, verdict: &mut Ve
     for id in unknown.iter().filter(|id| !missing.contains_key(*id)) {
         let message = format!("has objects of the unknown key {id}, which may hold erased bodies");
         let advice = "A restore does not need them. If you have that key, add it to the key file, so that `backup write` can remove them.";
-        verdict.warnings.push(finding("old-key", &evidence.location, &message, advice));
+        verdict.warnings.push(finding("old-key", &evidence.location, message, advice));
     }
     if !missing.is_empty() {
         // These objects may hold what seems to be lost, so no other loss can be accepted yet.
@@ -484,7 +455,7 @@ fn judge_unreadable_objects(evidence: &Evidence, newest: usize, verdict: &mut Ve
         let message = format!("has {words}, such as {}, which a restore leaves out", paths[0]);
         let advice = "If that key is yours, give it with --key-file or keySecret, and repeat any restore. Otherwise check who can write \
             to the location, and then run `backup accept-loss`.";
-        let found = finding("unknown-key", &evidence.location, &message, advice);
+        let found = finding("unknown-key", &evidence.location, message, advice);
         let items = paths.iter().map(String::as_str).map(mark_path).collect();
         report_loss(verdict, found, newest, LostPart::Items(words, items));
     }
@@ -499,6 +470,6 @@ fn judge_unadmitted_objects(evidence: &Evidence, newest: usize, verdict: &mut Ve
         `backup accept-loss`. They then count, and `backup write` encrypts them.";
     // These objects may hold what seems to be lost, so no other loss can be accepted yet.
     verdict.losses.clear();
-    let found = finding("unencrypted", &evidence.location, &message, advice);
+    let found = finding("unencrypted", &evidence.location, message, advice);
     report_loss(verdict, found, newest, LostPart::Encryption(paths.clone()));
 }

@@ -11,6 +11,7 @@ use sorcha_cli::Failure;
 use sorcha_proto::v1::BackupFinding;
 
 use super::evidence::Evidence;
+use super::findings::finding;
 use super::listing::mark_path;
 use super::signatures::{Roots, check_journal, check_pack};
 use crate::clock::Clock;
@@ -74,7 +75,7 @@ struct ReadFailure {
 }
 
 /// The progress of one writer's verification. It keeps nothing on disk.
-#[derive(Debug)]
+#[derive(Default)]
 pub(crate) struct Verifier {
     clock: Clock,
     /// The packs at the start of the last round, or else in the first listing; `None` before that listing.
@@ -95,16 +96,7 @@ pub(crate) struct Verifier {
 
 impl Verifier {
     pub(crate) fn new(clock: Clock) -> Self {
-        Self {
-            old_packs: None,
-            round_unix_ms: None,
-            sample_mark: mark_path(&clock.now_unix_ms().to_string()),
-            queue: VecDeque::new(),
-            roots: BTreeSet::new(),
-            suspects: BTreeSet::new(),
-            failures: BTreeMap::new(),
-            clock,
-        }
+        Self { sample_mark: mark_path(&clock.now_unix_ms().to_string()), clock, ..Self::default() }
     }
 
     /// Takes over the faulty packs among the problems that an earlier writer has reported. It has no effect
@@ -256,11 +248,7 @@ impl Verifier {
     /// A warning if the location keeps refusing to read a pack.
     pub(crate) fn describe_failure(&self) -> Option<BackupFinding> {
         let (path, failure) = self.failures.iter().find(|(_, failure)| failure.is_repeated)?;
-        Some(BackupFinding {
-            kind: "unverified".to_owned(),
-            path: path.clone(),
-            message: format!("cannot be verified: {}", failure.reason),
-            advice: "Correct that, because a restore could not read the object either.".to_owned(),
-        })
+        let advice = "Correct that, because a restore could not read the object either.";
+        Some(finding("unverified", path, format!("cannot be verified: {}", failure.reason), advice))
     }
 }

@@ -34,16 +34,16 @@ pub(super) struct HeldPositions {
 }
 
 impl HeldPositions {
-    pub(super) fn decode(expiry: &BackupExpiry) -> Result<Self, Failure> {
-        let positions = RoaringTreemap::deserialize_from(&expiry.held[..])
+    pub(super) fn decode(head: u64, held: &[u8]) -> Result<Self, Failure> {
+        let positions = RoaringTreemap::deserialize_from(held)
             .map_err(|error| Failure::Failed(format!("a list of positions cannot be decoded: {error}")))?;
-        Ok(Self { head: expiry.head, positions })
+        Ok(Self { head, positions })
     }
 
     async fn read(repo: &Repository, series: &mut Series, name: Option<RecordName>) -> Result<Self, Failure> {
         let Some(name) = name else { return Ok(Self::default()) };
         let expiry = series.read_record::<BackupExpiry>(repo, name).await?;
-        expiry.map_or_else(|| Ok(Self::default()), |expiry| Self::decode(&expiry))
+        expiry.map_or_else(|| Ok(Self::default()), |expiry| Self::decode(expiry.head, &expiry.held))
     }
 
     /// Whether the peer had removed the transaction at this position.
@@ -55,6 +55,11 @@ impl HeldPositions {
     pub(super) fn count_removed(&self, pack: &PackName) -> u64 {
         let held = self.positions.rank(pack.until) - self.positions.rank(pack.after);
         if pack.until > self.head { 0 } else { u64::from(pack.transactions).saturating_sub(held) }
+    }
+
+    /// How many transactions of a series the peer had removed at least, counted once for each pack.
+    pub(super) fn count_removed_from(&self, series: &Series) -> u64 {
+        series.packs.iter().map(|pack| self.count_removed(pack)).sum()
     }
 
     /// Whether a pack has transactions, and the peer had removed them all.
@@ -81,7 +86,7 @@ struct ClockComparison {
 }
 
 /// Applies `--retention` to the writer's own series.
-#[derive(Debug)]
+#[derive(Default)]
 pub(super) struct Retention {
     period: Duration,
     clock: Clock,
@@ -99,16 +104,7 @@ pub(super) struct Retention {
 impl Retention {
     /// Without a period, nothing ever expires.
     pub(super) fn new(period: Option<Duration>, clock: Clock) -> Self {
-        let period = period.unwrap_or(Duration::MAX);
-        Self {
-            period,
-            clock,
-            comparison: ClockComparison::default(),
-            asked_unix_ms: 0,
-            due: None,
-            held: HeldPositions::default(),
-            is_applied: false,
-        }
+        Self { period: period.unwrap_or(Duration::MAX), clock, ..Self::default() }
     }
 
     /// Compares the writer's clock with the time in an answer that the peer has just given.
@@ -170,9 +166,10 @@ impl Retention {
         let now = self.latest_unix_ms();
         let expiry = BackupExpiry { written_unix_ms: now, head: source.head, held: source.held };
         let before = HeldPositions::read(repo, series, last).await?;
-        let count =
-            |held: &HeldPositions| series.packs.iter().map(|pack| held.count_removed(pack)).sum::<u64>();
-        if source.knows_position && count(&HeldPositions::decode(&expiry)?) > count(&before) {
+        if source.knows_position
+            && HeldPositions::decode(expiry.head, &expiry.held)?.count_removed_from(series)
+                > before.count_removed_from(series)
+        {
             let number = last.map_or(now, |last| now.max(last.number.saturating_add(1)));
             series.write_numbered_record(repo, RecordKind::Expiry, number, &expiry).await?;
         }
@@ -209,7 +206,7 @@ impl Retention {
     /// transactions, so that no merge brings them back.
     pub(super) fn list_spent(&self, series: &Series) -> Vec<ObjectName> {
         let is_spent = self.is_applied
-            && series.packs.iter().all(|pack| self.held.count_removed(pack) == 0)
+            && self.held.count_removed_from(series) == 0
             && series.packs.iter().filter(|pack| self.held.ends_within(pack)).count() <= 1;
         let mut spent = series.records(RecordKind::Expiry);
         spent.retain(|expiry| Some(*expiry) < self.due || is_spent && Some(*expiry) == self.due);
@@ -236,7 +233,7 @@ impl Retention {
         let Some(successor) = successor.map(|it| &it.series.name) else { return Vec::new() };
         let is_superseded = |other: &&LoadedSeries| {
             let name = &other.series.name;
-            let changed_unix_ms = other.checkpoint.written_unix_ms.max(name.started_unix_ms);
+            let changed_unix_ms = other.changed_unix_ms();
             let is_replaced = match relate(other) {
                 // The operator runs one writer, which may have moved to another peer and back.
                 NetworkRelation::SameInstance => {

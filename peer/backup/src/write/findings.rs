@@ -5,12 +5,10 @@ use std::fmt::Display;
 use sorcha_cli::text;
 use sorcha_proto::v1::BackupFinding;
 
+use crate::verdict::finding;
+
 /// The kind of the warning that some peers are away.
 pub(crate) const AWAY: &str = "away";
-
-fn finding(kind: &str, path: &impl Display, message: String, advice: &str) -> BackupFinding {
-    BackupFinding { kind: kind.to_owned(), path: path.to_string(), message, advice: advice.to_owned() }
-}
 
 /// The writer of `peer` may still be alive.
 pub(super) fn foreign_lease(location: &impl Display, peer: &str) -> BackupFinding {

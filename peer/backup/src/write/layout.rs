@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use super::expire::HeldPositions;
-use super::tiers::{PackSize, plan_merges};
+use super::tiers::plan_merges;
 use crate::catalog::Series;
 use crate::encryption::KeyId;
 use crate::names::{ObjectName, PackName};
@@ -82,13 +82,6 @@ impl PackRules<'_> {
         let overlaps_damage =
             |pack: &PackName| series.damaged_packs().any(|it| it.after < pack.until && pack.after < it.until);
         let packs: Vec<PackName> = live.filter(|pack| !pack.is_partial && !overlaps_damage(pack)).collect();
-        let measure = |pack: &PackName| PackSize {
-            after: pack.after,
-            until: pack.until,
-            transactions: pack.transactions.into(),
-            bytes: pack.checksum.bytes,
-        };
-        let sizes: Vec<PackSize> = packs.iter().map(measure).collect();
-        plan_merges(&sizes).into_iter().map(|merge| packs[merge].to_vec()).collect()
+        plan_merges(&packs).into_iter().map(|merge| packs[merge].to_vec()).collect()
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use sorcha_cli::confirm::{ConfirmArgs, Effect};
 use sorcha_cli::{Console, Failure, text};
 use sorcha_client::Client;
-use sorcha_proto::v1::{BackupExpiry, DescribeSourceRequest};
+use sorcha_proto::v1::DescribeSourceRequest;
 
 use super::expire::HeldPositions;
 use crate::calls::Peer as _;
@@ -48,12 +48,7 @@ async fn count_expiring(
         let request = DescribeSourceRequest { position, with_held: true, ..DescribeSourceRequest::default() };
         let source = peer.describe_source(request).await?;
         if source.knows_position {
-            let held = HeldPositions::decode(&BackupExpiry {
-                written_unix_ms: 0,
-                head: source.head,
-                held: source.held,
-            })?;
-            let removed: u64 = series.packs.iter().map(|pack| held.count_removed(pack)).sum();
+            let removed = HeldPositions::decode(source.head, &source.held)?.count_removed_from(series);
             count += removed.min(series.count_transactions());
         } else {
             count += series.count_transactions();

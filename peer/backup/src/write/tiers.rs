@@ -5,6 +5,8 @@ use std::ops::Range;
 
 use sorcha_peer_wire::BATCH_TRANSACTIONS_MAX;
 
+use crate::names::PackName;
+
 /// A merged pack is no larger than one that the peer fills at once.
 pub(super) const PACK_BYTES_MAX: u64 = 4 * 1024 * 1024;
 /// The newest packs are merged once there are so many of a similar size. Guess.
@@ -14,17 +16,9 @@ const CLOSED_PACKS_MIN: usize = 3;
 /// Limits the time that one merge takes from the next run.
 const MERGED_PACKS_MAX: usize = 256;
 
-#[derive(Debug, Clone, Copy)]
-pub(super) struct PackSize {
-    pub(super) after: u64,
-    pub(super) until: u64,
-    pub(super) transactions: u64,
-    pub(super) bytes: u64,
-}
-
 /// The indices of the packs that each merge joins. The packs must be sorted. No merge spans a gap, which
 /// would hide it.
-pub(super) fn plan_merges(packs: &[PackSize]) -> Vec<Range<usize>> {
+pub(super) fn plan_merges(packs: &[PackName]) -> Vec<Range<usize>> {
     let mut merges = Vec::new();
     let mut start = 0;
     while start < packs.len() {
@@ -40,31 +34,34 @@ pub(super) fn plan_merges(packs: &[PackSize]) -> Vec<Range<usize>> {
 }
 
 /// How many of the first packs fit into one.
-fn count_fitting(packs: &[PackSize]) -> usize {
+fn count_fitting(packs: &[PackName]) -> usize {
     let mut until = packs[0].after;
     let mut transactions = 0;
     let mut bytes = 0_u64;
-    let fits = |pack: &&PackSize| {
+    let fits = |pack: &&PackName| {
         let is_neighbour = pack.after <= until;
         until = until.max(pack.until);
-        transactions += pack.transactions;
-        bytes = bytes.saturating_add(pack.bytes);
+        transactions += u64::from(pack.transactions);
+        bytes = bytes.saturating_add(pack.checksum.bytes);
         is_neighbour && transactions <= BATCH_TRANSACTIONS_MAX as u64 && bytes <= PACK_BYTES_MAX
     };
     packs.iter().take(MERGED_PACKS_MAX).take_while(fits).count()
 }
 
 /// Whether there are enough packs, and merging them makes the first at least three times as large.
-fn is_full_tier(packs: &[PackSize]) -> bool {
-    packs.len() >= TIER_PACKS_MIN && 3 * packs[0].bytes <= packs.iter().map(|pack| pack.bytes).sum::<u64>()
+fn is_full_tier(packs: &[PackName]) -> bool {
+    packs.len() >= TIER_PACKS_MIN
+        && 3 * packs[0].checksum.bytes <= packs.iter().map(|pack| pack.checksum.bytes).sum::<u64>()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn pack(after: u64, until: u64) -> PackSize {
-        PackSize { after, until, transactions: until - after, bytes: 500 * (until - after) }
+    fn pack(after: u64, until: u64) -> PackName {
+        let mut pack = PackName { after, until, transactions: (until - after) as u32, ..PackName::default() };
+        pack.checksum.bytes = 500 * (until - after);
+        pack
     }
 
     #[test]
@@ -80,7 +77,7 @@ mod tests {
             }
             assert!(packs.len() <= 32, "{packs:?}");
         }
-        assert!(packs.iter().all(|pack| pack.transactions <= BATCH_TRANSACTIONS_MAX as u64));
+        assert!(packs.iter().all(|pack| pack.transactions as usize <= BATCH_TRANSACTIONS_MAX));
         assert!(rewritten <= 80_000, "{rewritten}");
     }
 

@@ -36,7 +36,7 @@ pub(super) struct UpkeepRun<'a> {
 
 /// The upkeep of all series in a location. Only the writer's own series has its packs merged and its
 /// transactions expired.
-#[derive(Debug)]
+#[derive(Default)]
 pub(super) struct Upkeep {
     clock: Clock,
     deleter: Deleter,
@@ -46,9 +46,8 @@ pub(super) struct Upkeep {
 }
 
 impl Upkeep {
-    /// Has tried nothing yet.
     pub(super) fn new(clock: Clock) -> Self {
-        Self { clock, deleter: Deleter::default(), locks_checked_unix_ms: None, lock_warning: None }
+        Self { clock, ..Self::default() }
     }
 
     /// Returns whether the listing has turned out to be stale.

@@ -4,9 +4,8 @@
 
 use sorcha_cli::Failure;
 use sorcha_peer_cursors::delivery::RunSet;
-use sorcha_proto::v1::ReadTransactionsRequest;
 
-use crate::calls::Peer;
+use crate::calls::{Peer, read_headers};
 use crate::catalog::{Series, Stretch};
 use crate::names::PackName;
 use crate::pack::Pack;
@@ -42,14 +41,7 @@ pub(super) async fn find_signed_again(
         let mut waiting = series.partial_packs((after, until));
         waiting.retain(PackName::awaits_signatures);
         while after < until && !waiting.is_empty() {
-            let request = ReadTransactionsRequest {
-                after,
-                until,
-                headers_only: true,
-                ..ReadTransactionsRequest::default()
-            };
-            let pack = Pack::of(peer.read_transactions(request).await?)
-                .map_err(|how| Failure::Failed(format!("the peer's answer {how}")))?;
+            let pack = read_headers(peer, (after, until), 0).await?;
             let outside = roots.find_outside_validity(&pack);
             signed.extend(join_positions(pack.batch.transactions.iter().map(|one| one.position).filter(
                 |position| {
