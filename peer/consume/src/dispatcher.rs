@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::batches::Report;
-use crate::peer::{CursorClient, Endpoint, RequestError, Take, WorkerLoad};
+use crate::peer::{CursorClient, Endpoint, RequestError, WorkerLoad};
 use crate::worker::Worker;
 
 /// How long an idle worker asks the peer to wait for events. It bounds the time that a stop takes.
@@ -87,8 +87,7 @@ impl<'a> Dispatcher<'a> {
         let mut load = self.measure_load();
         load.held.retain(|name| done.as_ref().is_none_or(|report| report.batch != *name));
         let wait = if load.held.is_empty() { IDLE_WAIT } else { BUSY_WAIT.min(worker.args.lease / 6) };
-        let take = Take { done: done.as_ref(), wait: wants_events.then_some(wait) };
-        let answer = self.client.take(&load, take).await?;
+        let answer = self.client.take(&load, done.as_ref(), wants_events.then_some(wait)).await?;
         self.has_connected = true;
         self.must_resume = answer.resume;
         if let Some(Report { batch, .. }) = &done {
@@ -103,7 +102,7 @@ impl<'a> Dispatcher<'a> {
             worker.warn_rarely(&answer.warning);
         }
         if !answer.events.is_empty() {
-            worker.body_source.replace(self.client.connection.address().to_owned());
+            worker.body_source.replace(self.client.connection.route.address().to_owned());
             let mut batches = worker.batches.borrow_mut();
             batches.add(answer.batch, answer.events);
             if worker.stopping.is_cancelled() {
@@ -160,7 +159,7 @@ impl<'a> Dispatcher<'a> {
         let message = error.to_string();
         let is_busy = error.status() == Some(429);
         // Only `resume` can tell whether a refusal concerns a batch or the worker.
-        let concerns_batch = error.is_refusal() && self.client.was_last_request_about_batch();
+        let concerns_batch = error.is_refusal() && self.client.was_last_request_about_batch;
         if concerns_batch {
             self.must_resume = true;
             tokio::time::sleep(BUSY_WAIT).await;
@@ -176,8 +175,8 @@ impl<'a> Dispatcher<'a> {
         };
         self.must_resume |= !is_busy;
         // A wrong address should show at once.
-        let is_unreached = !self.has_connected && !self.client.connection.can_fail_over();
-        if is_conflict || is_unreached || self.client.connection.outage() > WARN_AFTER {
+        let is_unreached = !self.has_connected && !self.client.connection.route.can_fail_over;
+        if is_conflict || is_unreached || self.client.connection.route.outage() > WARN_AFTER {
             worker.warn_rarely(&format!("the worker waits, and tries again: {message}"));
         }
         let retry_at = Instant::now() + pause;

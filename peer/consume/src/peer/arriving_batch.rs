@@ -14,40 +14,29 @@ use super::connection::Connection;
 /// Extensions in the time of one lease. Each may wait in the buffers that the download fills. Guess.
 const EXTENSIONS_PER_LEASE: u32 = 10;
 
-/// The download of one batch.
-pub(super) struct ArrivingBatch<'a> {
-    /// A second connection, because the download occupies that of the worker.
-    pub(super) connection: Connection,
-    pub(super) cursor_path: &'a str,
-    pub(super) lease: Duration,
-    /// The names of the worker's other batches.
-    pub(super) held: &'a [String],
-}
-
-impl ArrivingBatch<'_> {
-    /// Runs until it is dropped. `beginning` gets the first bytes of the answer.
-    pub(super) async fn extend_leases(mut self, beginning: oneshot::Receiver<Bytes>) -> Infallible {
-        let arriving = match beginning.await.ok().and_then(|bytes| parse_batch_name(&bytes)) {
-            Some(name) => name,
-            None => std::future::pending().await,
-        };
-        let held = self.held;
-        loop {
-            tokio::time::sleep(self.lease / EXTENSIONS_PER_LEASE).await;
-            for batch in std::iter::once(&arriving).chain(held) {
-                self.extend(batch).await;
+/// Extends the arriving batch and those in `held`, until the future is dropped. It needs a `connection` of
+/// its own, because the download occupies that of the worker. `beginning` gets the first bytes of the answer.
+pub(super) async fn extend_leases(
+    mut connection: Connection,
+    cursor_path: &str,
+    lease: Duration,
+    held: &[String],
+    beginning: oneshot::Receiver<Bytes>,
+) -> Infallible {
+    let arriving = match beginning.await.ok().and_then(|bytes| parse_batch_name(&bytes)) {
+        Some(name) => name,
+        None => std::future::pending().await,
+    };
+    loop {
+        tokio::time::sleep(lease / EXTENSIONS_PER_LEASE).await;
+        for batch in std::iter::once(&arriving).chain(held) {
+            let query = serde_urlencoded::to_string([("batch", batch), ("lease", &format_lease(lease))])
+                .expect("pairs of text");
+            let request = PeerRequest::new(Method::POST, format!("{cursor_path}/extend?{query}"));
+            // The worker learns of a lost lease with its own next request.
+            if let Err(error) = connection.call::<IgnoredAny>(request, lease).await {
+                drop(connection.plan_retry(error));
             }
-        }
-    }
-
-    /// The worker learns of a lost lease with its own next request.
-    async fn extend(&mut self, batch: &str) {
-        let lease = format_lease(self.lease);
-        let query = serde_urlencoded::to_string([("batch", batch), ("lease", lease.as_str())])
-            .expect("pairs of text");
-        let request = PeerRequest::new(Method::POST, format!("{}/extend?{query}", self.cursor_path));
-        if let Err(error) = self.connection.call::<IgnoredAny>(request, self.lease).await {
-            drop(self.connection.plan_retry(error));
         }
     }
 }

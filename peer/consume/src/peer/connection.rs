@@ -28,7 +28,7 @@ const SINGLE_ADDRESS_PROBES: usize = 4;
 /// The worker's connection to the peer that serves its cursor.
 pub(crate) struct Connection {
     endpoint: Arc<Endpoint>,
-    route: Route,
+    pub(crate) route: Route,
     channel: Option<Channel>,
     /// How long the peer may be silent beyond the time for which it was asked to wait.
     silence: Duration,
@@ -59,32 +59,13 @@ impl Connection {
         Self { route: self.route.duplicate(), silence: SILENCE_MAX, ..Self::new(Arc::clone(&self.endpoint)) }
     }
 
-    /// Where the next request goes.
-    pub(crate) fn address(&self) -> &str {
-        self.route.address()
-    }
-
-    pub(crate) fn can_fail_over(&self) -> bool {
-        self.endpoint.is_application_port()
-    }
-
-    /// How long requests have been failing.
-    pub(crate) fn outage(&self) -> Duration {
-        self.route.outage()
-    }
-
-    /// Whether the next request must ask its peer to take the cursor over.
-    pub(super) fn takes_over(&self) -> bool {
-        self.route.takes_over()
-    }
-
     /// Makes one attempt. `wait` is the time for which the request asks the peer to wait.
     pub(super) async fn call<T: DeserializeOwned>(
         &mut self,
         request: PeerRequest,
         wait: Duration,
     ) -> Result<T, RequestError> {
-        let silence = if self.can_fail_over() { self.silence } else { SILENCE_MAX };
+        let silence = if self.route.can_fail_over { self.silence } else { SILENCE_MAX };
         let reused = match self.channel.take() {
             Some(channel) => channel.reuse().await,
             None => None,
@@ -99,7 +80,10 @@ impl Connection {
         let answer = channel.send(request, self.authorization.clone(), silence + wait).await;
         self.channel = Some(channel);
         let parsed = serde_json::from_slice(&answer?).map_err(|error| {
-            RequestError::Unreachable(format!("{} does not answer as a peer does: {error}", self.address()))
+            RequestError::Unreachable(format!(
+                "{} does not answer as a peer does: {error}",
+                self.route.address()
+            ))
         })?;
         self.silence = SILENCE_MIN;
         self.route.note_success();
@@ -125,17 +109,18 @@ impl Connection {
     /// While the peer is alone, searches in the background for one that is linked to other peers. Returns the
     /// address of the lone peer once the connection has left it.
     pub(crate) async fn leave_lone_peer(&mut self) -> Option<String> {
-        let is_alone = self.can_fail_over() && self.channel.as_ref().is_some_and(|channel| channel.is_alone);
+        let is_alone =
+            self.route.can_fail_over && self.channel.as_ref().is_some_and(|channel| channel.is_alone);
         if let Some(search) = self.search.take_if(|search| search.is_finished()) {
             self.next_search_at = Instant::now() + SEARCH_INTERVAL;
             let linked = search.await.ok().flatten().filter(|_| is_alone)?;
-            let lone_peer = self.address().to_owned();
+            let lone_peer = self.route.address().to_owned();
             self.route.move_to(&linked.address);
             self.channel = Some(linked);
             return Some(lone_peer);
         }
         if is_alone && self.search.is_none() && Instant::now() >= self.next_search_at {
-            let search = find_linked_peer(Arc::clone(&self.endpoint), self.address().to_owned());
+            let search = find_linked_peer(Arc::clone(&self.endpoint), self.route.address().to_owned());
             self.search = Some(tokio::spawn(search));
         }
         None
@@ -149,15 +134,12 @@ async fn find_linked_peer(endpoint: Arc<Endpoint>, lone_peer: String) -> Option<
     if endpoint.addresses.len() == 1 || candidates.is_empty() {
         candidates = vec![endpoint.addresses[0].clone(); SINGLE_ADDRESS_PROBES];
     }
-    let mut probes = Vec::new();
-    for address in candidates {
-        probes.push(Box::pin(probe(Arc::clone(&endpoint), address)));
-    }
+    let probes = candidates.into_iter().map(|address| Box::pin(probe(&endpoint, address)));
     select_ok(probes).await.ok().map(|(channel, _)| channel)
 }
 
-async fn probe(endpoint: Arc<Endpoint>, address: String) -> Result<Channel, RequestError> {
-    let mut channel = Channel::open(&endpoint, &address, SILENCE_MIN).await?;
+async fn probe(endpoint: &Endpoint, address: String) -> Result<Channel, RequestError> {
+    let mut channel = Channel::open(endpoint, &address, SILENCE_MIN).await?;
     let request = PeerRequest::new(Method::GET, "/v1/status".to_owned());
     channel.send(request, endpoint.authorization(), SILENCE_MIN).await?;
     if channel.is_alone {

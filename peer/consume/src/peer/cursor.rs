@@ -9,7 +9,7 @@ use serde::Deserialize;
 use serde_json::json;
 use tokio::sync::oneshot;
 
-use super::arriving_batch::{ArrivingBatch, format_lease};
+use super::arriving_batch::{extend_leases, format_lease};
 use super::channel::PeerRequest;
 use super::connection::Connection;
 use super::endpoint::Endpoint;
@@ -37,15 +37,6 @@ pub(crate) struct WorkerLoad {
     pub(crate) held: Vec<String>,
     /// Why the worker cannot begin any work.
     pub(crate) problem: Option<String>,
-}
-
-/// What a `take` is for.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Take<'a> {
-    /// The batch to end.
-    pub(crate) done: Option<&'a Report>,
-    /// How long to wait for the next batch; `None`: ask for none.
-    pub(crate) wait: Option<Duration>,
 }
 
 /// The answer to a `take`.
@@ -82,7 +73,8 @@ pub(crate) struct CursorClient {
     lease: Duration,
     worker_name: String,
     slots: u32,
-    was_last_request_about_batch: bool,
+    /// The last request has only extended or ended a batch.
+    pub(crate) was_last_request_about_batch: bool,
 }
 
 impl CursorClient {
@@ -111,34 +103,27 @@ impl CursorClient {
         }
     }
 
-    /// Whether the last request has only extended or ended a batch.
-    pub(crate) fn was_last_request_about_batch(&self) -> bool {
-        self.was_last_request_about_batch
-    }
-
+    /// Ends the batch `done`, and waits for the next one for `wait_max`. Without that time, it asks for none.
     pub(crate) async fn take(
         &mut self,
         load: &WorkerLoad,
-        take: Take<'_>,
+        done: Option<&Report>,
+        wait_max: Option<Duration>,
     ) -> Result<TakeAnswer, RequestError> {
-        let wait = take.wait.unwrap_or_default();
+        let wait = wait_max.unwrap_or_default();
         let mut parameters = self.describe_worker(load);
-        parameters.extend([("max", take.wait.map_or(0, |_| BATCH_MAX).to_string()), ("wait", millis(wait))]);
-        if let Some(report) = take.done {
+        parameters.extend([("max", wait_max.map_or(0, |_| BATCH_MAX).to_string()), ("wait", millis(wait))]);
+        if let Some(report) = done {
             parameters.extend(describe_results("done", report));
         }
-        self.was_last_request_about_batch = take.wait.is_none();
+        self.was_last_request_about_batch = wait_max.is_none();
         let (listener, beginning) = oneshot::channel();
         let request = PeerRequest { beginning: Some(listener), ..self.build_request("take", &parameters) };
-        let arriving = ArrivingBatch {
-            connection: self.connection.duplicate(),
-            cursor_path: &self.path,
-            lease: self.lease,
-            held: &load.held,
-        };
+        let extending =
+            extend_leases(self.connection.duplicate(), &self.path, self.lease, &load.held, beginning);
         tokio::select! {
             answer = self.connection.call::<TakeAnswer>(request, wait) => answer,
-            never = Box::pin(arriving.extend_leases(beginning)) => match never {},
+            never = Box::pin(extending) => match never {},
         }
     }
 
@@ -165,7 +150,7 @@ impl CursorClient {
 
     fn describe_worker(&self, load: &WorkerLoad) -> Parameters {
         let mut parameters = self.subscription.clone();
-        if self.connection.takes_over() {
+        if self.connection.route.takes_over() {
             parameters.push(("takeOver", true.to_string()));
         }
         parameters.extend([

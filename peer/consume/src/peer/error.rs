@@ -1,6 +1,5 @@
 //! Why a request to a peer has failed, and what that means for the next attempt.
 
-use std::fmt;
 use std::time::Duration;
 
 use serde::Deserialize;
@@ -22,15 +21,19 @@ pub(crate) struct PeerProblem {
 }
 
 /// A failed attempt at a request.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, thiserror::Error)]
 pub(crate) enum RequestError {
     /// The connection has failed, or the answer cannot be read.
+    #[error("{0}")]
     Unreachable(String),
     /// The peer has been silent for too long.
+    #[error("{0}")]
     TimedOut(String),
     /// The TLS handshake has failed.
+    #[error("{0}")]
     Untrusted(String),
     /// The peer has answered with an error.
+    #[error("{}", .problem.detail)]
     Answered { status: u16, problem: PeerProblem, retry_after: Duration },
 }
 
@@ -52,7 +55,7 @@ impl RequestError {
         matches!(self, Self::Answered { status: 409, problem, .. } if problem.field == "cursor")
     }
 
-    /// The query parameter that the peer is too old for. Released peers name it only in their message.
+    /// The query parameter that the peer is too old for. The peer names it only in its message.
     fn unknown_parameter(&self) -> Option<&str> {
         let Self::Answered { status: 400, problem, .. } = self else { return None };
         Some(problem.detail.strip_prefix("parameter '")?.split_once("' is not known")?.0)
@@ -78,17 +81,6 @@ impl RequestError {
             Self::Answered { problem, .. } => Failure::Refused(problem.detail),
             Self::Unreachable(message) | Self::Untrusted(message) => Failure::Unreachable(message),
             Self::TimedOut(message) => Failure::TimedOut(message),
-        }
-    }
-}
-
-impl fmt::Display for RequestError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Answered { problem, .. } => f.write_str(&problem.detail),
-            Self::Unreachable(message) | Self::TimedOut(message) | Self::Untrusted(message) => {
-                f.write_str(message)
-            }
         }
     }
 }

@@ -11,7 +11,7 @@ mod error;
 mod route;
 
 pub(crate) use self::channel::read_body;
-pub(crate) use self::cursor::{CursorClient, Take, WorkerLoad};
+pub(crate) use self::cursor::{CursorClient, WorkerLoad};
 pub(crate) use self::empty_registers::find_empty_registers;
 pub(crate) use self::endpoint::Endpoint;
 pub(crate) use self::error::RequestError;

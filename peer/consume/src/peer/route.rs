@@ -24,10 +24,10 @@ const SINGLE_ADDRESS_ATTEMPTS: usize = 6;
 const FOLLOWED_MAX: usize = 8;
 
 /// The peer in use, and the state of its outage.
-#[derive(Debug)]
-pub(super) struct Route {
+#[derive(Debug, Default)]
+pub(crate) struct Route {
     addresses: Vec<String>,
-    can_fail_over: bool,
+    pub(crate) can_fail_over: bool,
     index: usize,
     /// The peer that serves the cursor, if another peer has named it.
     redirect: Option<String>,
@@ -61,14 +61,7 @@ pub(super) struct Retry {
 
 impl Route {
     pub(super) fn new(addresses: Vec<String>, can_fail_over: bool) -> Self {
-        Self {
-            addresses,
-            can_fail_over,
-            index: 0,
-            redirect: None,
-            last_working: None,
-            outage: Outage::default(),
-        }
+        Self { addresses, can_fail_over, ..Self::default() }
     }
 
     /// A route that begins at the current peer of this one.
@@ -81,16 +74,17 @@ impl Route {
     }
 
     /// Where the next request goes.
-    pub(super) fn address(&self) -> &str {
+    pub(crate) fn address(&self) -> &str {
         self.redirect.as_deref().unwrap_or(&self.addresses[self.index])
     }
 
+    /// Whether the next request must ask its peer to take the cursor over.
     pub(super) fn takes_over(&self) -> bool {
         self.outage.takes_over
     }
 
     /// How long requests have been failing.
-    pub(super) fn outage(&self) -> Duration {
+    pub(crate) fn outage(&self) -> Duration {
         self.outage.since.map_or(Duration::ZERO, |since| since.elapsed())
     }
 
