@@ -10,7 +10,7 @@ use kube::core::DynamicObject;
 use kube::{Api, Client, ResourceExt as _};
 use sorcha_crds::SorchaPeerNetwork;
 use sorcha_operator_kube::{Kind, StoredManifest, peers_of};
-use sorcha_operator_plan::names::{self, LABEL_POOL, PORT_PEER};
+use sorcha_operator_plan::names::{LABEL_POOL, PORT_PEER};
 use sorcha_operator_plan::problems::CommandStyle;
 use sorcha_operator_plan::step::PeerAddress;
 use sorcha_operator_services::dashboard::{DashboardError, NetworkMember, NetworkMembers, NetworkSource};
@@ -59,9 +59,8 @@ impl NetworkSource for ClusterNetworks {
     }
 
     async fn find(&self, network: &NetworkRef) -> Result<NetworkMembers, DashboardError> {
-        let resource = Kind::SorchaPeerNetwork.resource();
         let networks: Api<DynamicObject> =
-            Api::namespaced_with(self.client.clone(), &network.namespace, &resource);
+            Kind::SorchaPeerNetwork.api(self.client.clone(), Some(&network.namespace));
         let stored = networks.get_opt(&network.network).await;
         let stored = stored.map_err(|error| failed("reading the network", &error))?;
         let stored = StoredManifest::read(stored.ok_or_else(|| DashboardError::no_network(network))?);
@@ -83,7 +82,7 @@ fn member(pod: &Pod, scope: &CaScope) -> NetworkMember {
     let name = pod.name_any();
     let address = pod.status.as_ref().and_then(|status| status.pod_ip.as_deref()?.parse::<IpAddr>().ok());
     let peer = PeerAddress {
-        uri: names::peer_uri(&scope.trust_domain, &scope.network_id, &name),
+        uri: scope.peer_uri(&name),
         pod: name,
         pod_uid: pod.uid().unwrap_or_default(),
         address: address.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED)),

@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use crate::backoff::{Backoff, jittered};
-use crate::observe::{ApplicationRef, Cache, CachedApplication, DeclaredCache, network_of};
+use crate::observe::{ApplicationRef, CachedApplication, Watches, network_of};
 use crate::options::Options;
 use crate::queue::Next;
 
@@ -30,27 +30,21 @@ const WORKERS: usize = 16;
 
 pub(crate) struct DeclaredReconciler {
     objects: Objects,
-    declared: Arc<DeclaredCache>,
-    /// Has the networks' manifests.
-    cache: Arc<Cache>,
+    watches: Watches,
     options: Arc<Options>,
     /// Of the applications whose last reconcile has failed, or has found a fault.
     backoffs: Mutex<BTreeMap<ApplicationRef, Backoff>>,
 }
 
 impl DeclaredReconciler {
-    pub(crate) fn new(
-        objects: Objects,
-        declared: Arc<DeclaredCache>,
-        cache: Arc<Cache>,
-        options: Arc<Options>,
-    ) -> Self {
-        Self { objects, declared, cache, options, backoffs: Mutex::default() }
+    pub(crate) fn new(watches: &Watches, options: Arc<Options>) -> Self {
+        let objects = Objects::new(watches.client.clone());
+        Self { objects, watches: watches.clone(), options, backoffs: Mutex::default() }
     }
 
     /// Reconciles the applications that are due until `stop`, and then finishes those that are under way.
     pub(crate) async fn run(&self, stop: &CancellationToken) {
-        let queue = &self.declared.queue;
+        let queue = &self.watches.declared.queue;
         let due = stream::repeat(()).then(|()| queue.next()).take_until(stop.cancelled());
         due.for_each_concurrent(WORKERS, |key| async move {
             let next = Box::pin(self.reconcile(&key)).await;
@@ -62,7 +56,7 @@ impl DeclaredReconciler {
     /// Returns when to reconcile again; `None` if the application is gone.
     async fn reconcile(&self, key: &ApplicationRef) -> Option<Next> {
         let mut backoff = self.backoffs.lock().remove(key).unwrap_or_default();
-        let cached = self.declared.get(key)?;
+        let cached = self.watches.declared.get(key)?;
         let next = match self.write(key, cached).await {
             Ok(None) => return Some(Next::After(jittered(self.options.resync))),
             // No watch reports a new ServiceAccount, or the deletion of another owner's ConfigMap.
@@ -105,7 +99,7 @@ impl DeclaredReconciler {
             let written =
                 self.objects.patch_status(kind, &key.namespace, &key.name, &Patch::Apply(&object)).await;
             if let Some(response) = none_if_status(404, written)? {
-                self.declared.set_status(key, status, &response);
+                self.watches.declared.set_status(key, status, &response);
             }
         }
         Ok(fault)
@@ -113,7 +107,7 @@ impl DeclaredReconciler {
 
     fn find_early_refusal(&self, declared: &DeclaredApplication) -> Option<Refusal> {
         let network = network_of(declared);
-        let manifest = self.cache.manifest(&network);
+        let manifest = self.watches.cache.manifest(&network);
         let manifest = manifest.filter(|manifest| manifest.object.metadata.deletion_timestamp.is_none());
         let refusal = Refusal::find_early(declared, manifest.as_ref().map(|manifest| &manifest.object.spec))?;
         let watched = self.options.namespaces();

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use kube::Client;
 use sorcha_operator_kube::Objects;
-use sorcha_operator_plan::names::PORT_PEER;
 use sorcha_operator_plan::status::status_blocked;
 use sorcha_operator_services::error_chain;
 use sorcha_pki::enrolment::NetworkRef;
@@ -15,17 +14,13 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use crate::applications::Applications;
-use crate::backup::Backups;
-use crate::ca::Authorities;
 use crate::declared::DeclaredReconciler;
 use crate::health::Health;
 use crate::metrics::Metrics;
-use crate::observe::{self, Diagnostics, Watches};
+use crate::observe::{self, Watches};
 use crate::options::Options;
-use crate::peers::Peers;
-use crate::reconcile::{Context, Outcome, Reconciler};
-use crate::report::{Reporter, write_status};
+use crate::reconcile::{Outcome, Reconciler};
+use crate::report::write_status;
 
 /// Time for running reconciles to finish at shutdown. Together with releasing the Lease it stays below the
 /// default grace period of a pod, 30 s.
@@ -79,17 +74,13 @@ impl Replica {
             () = stop.cancelled() => return,
         };
         info!(networks = watches.cache.keys().len(), "all networks are listed");
-        let applications = DeclaredReconciler::new(
-            Objects::new(self.client.clone()),
-            Arc::clone(&watches.declared),
-            Arc::clone(&watches.cache),
-            Arc::clone(&self.options),
-        );
+        let applications = DeclaredReconciler::new(watches, Arc::clone(&self.options));
         tokio::join!(self.reconcile_networks(watches, assigns_ids, stop), applications.run(stop));
     }
 
     async fn reconcile_networks(&self, watches: &Watches, assigns_ids: bool, stop: &CancellationToken) {
-        let reconciler = Arc::new(self.reconciler(watches, assigns_ids));
+        let reconciler =
+            Arc::new(Reconciler::new(watches, Arc::clone(&self.options), &self.identity, assigns_ids));
         let mut running = JoinSet::new();
         loop {
             self.health.beat();
@@ -124,9 +115,7 @@ impl Replica {
         let objects = Objects::new(self.client.clone());
         for key in watches.cache.keys() {
             self.health.beat();
-            let Some(manifest) = watches.cache.network(&key).and_then(|it| it.manifest().cloned()) else {
-                continue;
-            };
+            let Some(manifest) = watches.cache.manifest(&key) else { continue };
             let generation = manifest.object.metadata.generation;
             let before = manifest.object.status.as_ref();
             let status =
@@ -135,28 +124,6 @@ impl Replica {
                 return tracing::debug!(network = %key, "{error}");
             }
         }
-    }
-
-    fn reconciler(&self, watches: &Watches, assigns_ids: bool) -> Reconciler {
-        let client = || self.client.clone();
-        let authorities = Arc::new(Authorities::new(client()));
-        Reconciler::new(Context {
-            objects: Objects::new(client()),
-            cache: Arc::clone(&watches.cache),
-            client: self.client.clone(),
-            nodes: Arc::clone(&watches.nodes),
-            declared: Arc::clone(&watches.declared),
-            started: Arc::clone(&watches.started),
-            sources: Arc::clone(&watches.sources),
-            diagnostics: Diagnostics::new(client()),
-            peers: Peers::new(Arc::clone(&authorities), PORT_PEER),
-            backups: Backups::new(client(), Arc::clone(&authorities)),
-            authorities,
-            applications: Applications::new(client(), Arc::clone(&watches.queue)),
-            reporter: Reporter::new(client(), &self.identity),
-            options: Arc::clone(&self.options),
-            assigns_ids,
-        })
     }
 }
 

@@ -1,9 +1,8 @@
 //! The Kubernetes kinds that the operator applies or reads for a network, with their API versions and paths.
 
-use std::collections::BTreeMap;
-
 use kube::api::ListParams;
-use kube::core::{ApiResource, GroupVersionKind};
+use kube::core::{ApiResource, DynamicResourceScope, GroupVersionKind};
+use kube::{Api, Client, Resource};
 use serde_json::Value;
 use sorcha_operator_plan::names;
 
@@ -105,6 +104,17 @@ impl Kind {
         ApiResource::from_gvk_with_plural(&GroupVersionKind::gvk(group, version, kind), plural)
     }
 
+    /// The objects of this kind in a namespace, or in the whole cluster.
+    pub fn api<K>(self, client: Client, namespace: Option<&str>) -> Api<K>
+    where
+        K: Resource<DynamicType = ApiResource, Scope = DynamicResourceScope>,
+    {
+        match namespace {
+            Some(namespace) => Api::namespaced_with(client, namespace, &self.resource()),
+            None => Api::all_with(client, &self.resource()),
+        }
+    }
+
     /// Path of the collection in a namespace.
     pub fn collection(self, namespace: &str) -> String {
         let (api_version, plural, _) = self.place();
@@ -115,17 +125,12 @@ impl Kind {
 
 /// Selects the pods of all peers of a network.
 pub fn peers_of(network: &str) -> ListParams {
-    with_labels(&names::selector(network))
+    ListParams::default().labels(&names::selector_text(&names::selector(network)))
 }
 
 /// Selects the pods of the writer of a network's backup.
 pub fn backup_writers_of(network: &str) -> ListParams {
-    with_labels(&names::backup_selector(network))
-}
-
-fn with_labels(labels: &BTreeMap<String, String>) -> ListParams {
-    let labels: Vec<String> = labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
-    ListParams::default().labels(&labels.join(","))
+    ListParams::default().labels(&names::selector_text(&names::backup_selector(network)))
 }
 
 #[cfg(test)]

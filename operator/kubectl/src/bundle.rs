@@ -106,7 +106,7 @@ async fn events(cluster: &Cluster, network: &Network) -> Result<String, Failure>
     let name = network.name_any();
     let mut pools = vec![names::POOL.to_owned()];
     pools.extend(status_of(network).pools.into_iter().map(|pool| pool.name));
-    let events: Api<Event> = Api::namespaced(cluster.client.clone(), &cluster.namespace);
+    let events: Api<Event> = cluster.api();
     let mut found = cluster.call("listing events", events.list(&ListParams::default())).await?.items;
     found.retain(|event| {
         event.involved_object.name.as_ref().is_some_and(|object| is_object_of(&name, &pools, object))

@@ -1,9 +1,8 @@
 //! `certificates` lists when certificates expire, and `rotate` replaces the certificate authority.
 
 use clap::Args;
-use k8s_openapi::api::core::v1::ConfigMap;
+use kube::ResourceExt as _;
 use kube::api::{Patch, PatchParams};
-use kube::{Api, ResourceExt as _};
 use serde::Serialize;
 use serde_json::json;
 use sorcha_cli::{Cell, Console, Failure, Format, Tone, escape, text};
@@ -87,11 +86,9 @@ async fn is_changing(cluster: &Cluster, network: &str) -> bool {
 
 /// The network's own roots that its peers trust: two during a rotation.
 async fn roots(cluster: &Cluster, network: &str) -> Result<Vec<Certificate>, Failure> {
-    let maps: Api<ConfigMap> = Api::namespaced(cluster.client.clone(), &cluster.namespace);
     let name = names::trust_bundle(network);
-    let held = cluster.call("reading the trusted roots", maps.get_opt(&name)).await?;
-    let pem = held.and_then(|map| map.data?.remove("ca.crt"));
-    let Some(pem) = pem else {
+    let Some(pem) = cluster.read_config_map("reading the trusted roots", &name).await?.remove("ca.crt")
+    else {
         let note = format!("there is no ConfigMap {name} with ca.crt yet");
         return Ok(vec![Certificate { of: AUTHORITY.to_owned(), until_unix_ms: 0, note }]);
     };

@@ -1,12 +1,13 @@
 //! The plugin's access to the Kubernetes API server: lists networks (`SorchaPeerNetwork` objects) and their
 //! peers (pods), and selects the ones that `--network` and `--peer` name.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{ConfigMap, Pod};
 use kube::api::ListParams;
-use kube::core::DynamicObject;
-use kube::{Api, Client, ResourceExt as _};
+use kube::core::{DynamicObject, NamespaceResourceScope};
+use kube::{Api, Client, Resource, ResourceExt as _};
 use serde::Deserialize as _;
 use sorcha_cli::{Failure, progress, text};
 use sorcha_client::PeerConnector as _;
@@ -64,11 +65,26 @@ impl Cluster {
     }
 
     pub(super) fn networks(&self) -> Api<Network> {
-        Api::namespaced_with(self.client.clone(), &self.namespace, &Kind::SorchaPeerNetwork.resource())
+        Kind::SorchaPeerNetwork.api(self.client.clone(), Some(&self.namespace))
+    }
+
+    /// The objects of one kind in the namespace.
+    pub(super) fn api<K: Resource<DynamicType = (), Scope = NamespaceResourceScope>>(&self) -> Api<K> {
+        Api::namespaced(self.client.clone(), &self.namespace)
     }
 
     pub(super) fn pods(&self) -> Api<Pod> {
-        Api::namespaced(self.client.clone(), &self.namespace)
+        self.api()
+    }
+
+    /// The entries of a ConfigMap; empty if it does not exist. `what` is for the error.
+    pub(super) async fn read_config_map(
+        &self,
+        what: &str,
+        name: &str,
+    ) -> Result<BTreeMap<String, String>, Failure> {
+        let map = self.call(what, self.api::<ConfigMap>().get_opt(name)).await?;
+        Ok(map.and_then(|map| map.data).unwrap_or_default())
     }
 
     /// Waits for a response of the API server; `what` is for the error.
@@ -88,8 +104,7 @@ impl Cluster {
     }
 
     pub(super) async fn list_networks(&self) -> Result<Vec<Network>, Failure> {
-        let networks = self.networks();
-        match self.call("listing networks", networks.list(&ListParams::default())).await {
+        match self.call("listing networks", self.networks().list(&ListParams::default())).await {
             Ok(found) => Ok(found.items),
             // The API server's response for an unknown kind.
             Err(Failure::Refused(message)) if message.contains("404 page not found") => {
@@ -132,9 +147,7 @@ impl Cluster {
 
     /// The peers of a network that have a pod, in natural order.
     pub(super) async fn peers(&self, network: &str) -> Result<Vec<Peer>, Failure> {
-        let pods = self.pods();
-        let wanted = peers_of(network);
-        let pods = self.call("listing pods", pods.list(&wanted)).await?;
+        let pods = self.call("listing pods", self.pods().list(&peers_of(network))).await?;
         let peer = |pod: &Pod| Peer { name: pod.name_any(), is_ready: is_ready(pod) };
         let mut peers: Vec<Peer> = pods.items.iter().map(peer).collect();
         peers.sort_by(|a, b| text::natural_sort_key(&a.name).cmp(&text::natural_sort_key(&b.name)));

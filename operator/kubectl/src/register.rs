@@ -38,31 +38,29 @@ pub(super) async fn run(
     verb: &RegisterVerb,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    let peer = match verb {
-        RegisterVerb::CreateOpen(args) => return create_open(cluster, args, console).await,
-        RegisterVerb::Participation(ParticipationVerb::Leave { name, .. }) => {
-            cluster.required_peer(&format!("register leave {name}")).await?
+    match verb {
+        RegisterVerb::CreateOpen(args) => create_open(cluster, args, console).await,
+        RegisterVerb::Participation(verb) => {
+            let command = match verb {
+                ParticipationVerb::Leave { name, .. } => format!("register leave {name}"),
+                ParticipationVerb::Rejoin { name } => format!("register rejoin {name}"),
+            };
+            let peer = cluster.required_peer(&command).await?;
+            let result = participation::run(&peer, verb, console).await;
+            explain_refusal(&peer, Some(verb.register()), result, console).await
         }
-        RegisterVerb::Participation(ParticipationVerb::Rejoin { name }) => {
-            cluster.required_peer(&format!("register rejoin {name}")).await?
+        RegisterVerb::Read(verb) => {
+            let peer = cluster.selected_peer().await?;
+            let result = registers::read(&peer, verb, console).await;
+            explain_refusal(&peer, verb.register(), result, console).await
         }
-        RegisterVerb::Read(_) | RegisterVerb::Erase(_) => cluster.selected_peer().await?,
-    };
-    let name = match verb {
-        RegisterVerb::CreateOpen(_) => None,
-        RegisterVerb::Participation(verb) => Some(verb.register()),
-        RegisterVerb::Read(verb) => verb.register(),
-        RegisterVerb::Erase(args) => Some(args.register.as_str()),
-    };
-    let result = match verb {
-        RegisterVerb::CreateOpen(_) => unreachable!("handled above"),
-        RegisterVerb::Participation(verb) => participation::run(&peer, verb, console).await,
-        RegisterVerb::Read(verb) => registers::read(&peer, verb, console).await,
         RegisterVerb::Erase(args) => {
-            erasures::erase(&peer, args, async || read_authority(cluster).await.map(Some), console).await
+            let peer = cluster.selected_peer().await?;
+            let authority = async || read_authority(cluster).await.map(Some);
+            let result = erasures::erase(&peer, args, authority, console).await;
+            explain_refusal(&peer, Some(&args.register), result, console).await
         }
-    };
-    explain_refusal(&peer, name, result, console).await
+    }
 }
 
 /// Creates the register on every peer, because any of them may get the first transaction.
@@ -83,7 +81,7 @@ async fn create_open(
 /// signed the root.
 async fn read_authority(cluster: &Cluster) -> Result<Authority, Failure> {
     let name = names::authority_secret(&cluster.network().await?.name_any());
-    let secrets: Api<Secret> = Api::namespaced(cluster.client.clone(), &cluster.namespace);
+    let secrets: Api<Secret> = cluster.api();
     let what = format!("reading Secret {name}, whose key signs erasures in the operator's registers");
     let data = cluster.call(&what, secrets.get(&name)).await?.data.unwrap_or_default();
     let value = |key: &str| data.get(key).map_or(&[][..], |value| &value.0);

@@ -161,14 +161,12 @@ fn print_one(
             writeln!(console.out, "{label:<13} {message}")?;
         }
     }
-    if let Some(declared) = status.condition("RegistersDeclared") {
-        let tone = if declared.reason == "AllDeclared" { Tone::Good } else { Tone::Warning };
-        let message = console.tone(tone, &escape::text(&declared.message));
-        writeln!(console.out, "{:<13} {message}", "registers")?;
-    }
-    for (kind, label, usual) in
-        [("BackedUp", "backup", "Current"), ("Restored", "restore", "RestoreComplete")]
-    {
+
+    for (kind, label, usual) in [
+        ("RegistersDeclared", "registers", "AllDeclared"),
+        ("BackedUp", "backup", "Current"),
+        ("Restored", "restore", "RestoreComplete"),
+    ] {
         if let Some(condition) = status.condition(kind) {
             let tone = if condition.reason == usual { Tone::Good } else { Tone::Warning };
             let message = console.tone(tone, &escape::text(&condition.message));

@@ -18,7 +18,7 @@ use sorcha_operator_plan::{Finding, Reason, Validated, partners};
 use sorcha_problems::wording::sentence;
 use sorcha_problems::{Code, Command, Problem, Program};
 
-use crate::authority::{StoredAuthority, read_signer};
+use crate::authority::{self, read_signer};
 use crate::dashboard::LocalNetwork;
 use crate::event::{AuthorityStep, Event};
 use crate::state::StateDirectory;
@@ -154,8 +154,7 @@ impl Monitor {
         match rotation::assess(seen.network, &root, &peers, awaits_registers, seen.now.as_millisecond()) {
             RotationState::Idle => {}
             RotationState::Due(step) => {
-                let folder = self.directory.ca();
-                StoredAuthority::read(&folder)?.rotate(&folder, &step, seen.now)?;
+                authority::rotate(&self.directory.ca(), &step, seen.now)?;
                 self.source.forget_identity();
                 let step = match step {
                     RotationStep::Announce { .. } => AuthorityStep::Announced,
@@ -255,14 +254,14 @@ mod tests {
     use sorcha_operator_plan::problems::PeerProblems;
 
     use super::*;
-    use crate::certificates::load_or_create_authority;
+    use crate::authority;
 
     #[test]
     fn a_problem_is_reported_once_when_it_has_lasted_and_once_when_it_ends() {
         let base = tempfile::tempdir().unwrap();
         let start = Timestamp::now();
         let directory = StateDirectory::open(base.path(), "quickstart").unwrap();
-        load_or_create_authority(&directory.ca(), "sorcha.local", start).unwrap();
+        authority::load_or_create(&directory.ca(), "sorcha.local", start).unwrap();
         let network =
             sorcha_operator_plan::validate(&sorcha_crds::load(sorcha_crds::QUICKSTART).unwrap()).unwrap();
         let commands = CommandStyle::Local { program: "sorcha-peer".into(), directory: "/my state".into() };

@@ -7,14 +7,12 @@ use std::fs;
 use std::net::{Ipv4Addr, TcpListener};
 
 use sorcha_config::ConfigFile;
-use sorcha_operator_plan::processes::{ObservedMachine, Ports, declares_registers};
+use sorcha_operator_plan::names::PORT_PEER;
+use sorcha_operator_plan::processes::{ObservedMachine, PORTS_STRIDE, Ports, declares_registers};
 
 use super::port_reservation::PortReservations;
 use super::state::{PeerFolder, StateDirectory};
 
-const FIRST_PORT: u16 = 7450;
-/// Ports from one peer to the next (docs/start/local-mode.md).
-const PORTS_PER_PEER: u16 = 20;
 /// Further port ranges that are checked, as other networks may use the first ones. A guess.
 const SPARE_PLACES: u16 = 64;
 /// Maximum size of a configuration file to read. A peer's file has a few KiB.
@@ -33,9 +31,9 @@ pub(super) fn observe(
     let ports_assigned: Vec<(String, Ports)> =
         configs.into_iter().filter_map(|(name, config)| Some((name, ports_of(&config)?))).collect();
     let places = u16::try_from(peers).unwrap_or(u16::MAX).saturating_add(SPARE_PLACES);
-    let last = FIRST_PORT.saturating_add(places.saturating_mul(PORTS_PER_PEER));
+    let last = PORT_PEER.saturating_add(places.saturating_mul(PORTS_STRIDE));
     let earlier = ports_assigned.iter().flat_map(|(_, ports)| ports.all());
-    let candidates: BTreeSet<u16> = (FIRST_PORT..=last).chain(earlier).collect();
+    let candidates: BTreeSet<u16> = (PORT_PEER..=last).chain(earlier).collect();
     let is_unavailable = |port: &u16| !own.contains(port) && reservations.is_unavailable(*port, is_taken);
     let ports_taken = candidates.into_iter().filter(is_unavailable).collect();
     let is_leaving = |name: &String| PeerFolder(&state.root().join(name)).is_leaving();

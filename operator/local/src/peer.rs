@@ -356,9 +356,7 @@ mod tests {
             ports: Ports { peer: 0, api, admin: 0 },
             config: ConfigFile::default(),
             bootstrap: Vec::new(),
-            denied: String::new(),
-            federated: String::new(),
-            retired_partner_roots: String::new(),
+
             partners: String::new(),
         };
         let (updates, mut messages) = mpsc::channel(1);

@@ -5,7 +5,6 @@
 use std::path::Path;
 
 use sorcha_cli::Failure;
-use sorcha_operator_plan::observed::SigningRoot;
 use sorcha_operator_plan::processes::ProcessPlan;
 use sorcha_pki::TrustBundle;
 use sorcha_pki::authority::certificate_to_pem;
@@ -40,14 +39,14 @@ pub(super) fn parse_roots(pem: &[u8]) -> Vec<DomainRoot> {
 pub(super) fn update(
     file: &Path,
     plan: &ProcessPlan,
-    own: &SigningRoot,
+    trusted_roots: &str,
+    retired_roots: &str,
 ) -> Result<(String, Vec<String>), Failure> {
-    let Some(first) = plan.peers.first() else { return Ok((String::new(), Vec::new())) };
-    let listed = parse_roots(
-        [own.trusted_with(&first.federated), own.retired_with(&first.retired_partner_roots)]
-            .concat()
-            .as_bytes(),
-    );
+    if plan.peers.is_empty() {
+        return Ok((String::new(), Vec::new()));
+    }
+    let current = parse_roots(trusted_roots.as_bytes());
+    let listed = parse_roots([trusted_roots, retired_roots].concat().as_bytes());
     let stored = parse_roots(&read_optional(file).map_err(Failure::failed)?);
     let mut kept = stored.clone();
     let mut warnings = Vec::new();
@@ -55,7 +54,7 @@ pub(super) fn update(
         let trusted = parse_roots(
             &read_optional(&PeerFolder(&peer.directory).tls().join(TRUST_FILE)).unwrap_or_default(),
         );
-        let current = parse_roots(own.trusted_with(&peer.federated).as_bytes());
+
         for old in trusted.iter().filter(|old| !listed.contains(old)) {
             let is_replaced =
                 current.iter().any(|new| new.trust_domain == old.trust_domain && !trusted.contains(new));

@@ -188,14 +188,15 @@ impl Supervisor {
 
     /// The first start. Every error is fatal, because nothing runs yet.
     fn start(&mut self) -> Result<(), Failure> {
-        let plan = self.plan(&self.manifest.clone(), None)?;
+        let manifest = self.manifest.clone();
+        let plan = self.plan(&manifest, None)?;
         self.reporter.report(&Event::Planned {
             network: self.manifest.name().to_owned(),
             peers: plan.peers.len(),
             directory: self.state.root().to_owned(),
             binary: self.binary.clone(),
         });
-        self.prepare(&plan)?;
+        self.prepare(&manifest, &plan)?;
         self.fleet.set_plan(plan, self.manifest.shutdown_deadline());
         self.fleet.reconcile();
         self.write_endpoints();
@@ -228,7 +229,7 @@ impl Supervisor {
     }
 
     /// Writes files and certificates, and reports new notices.
-    fn prepare(&mut self, plan: &ProcessPlan) -> Result<(), Failure> {
+    fn prepare(&mut self, manifest: &LocalManifest, plan: &ProcessPlan) -> Result<(), Failure> {
         for notice in &plan.notices {
             if !self.notices.contains(notice) {
                 let Notice { field, message } = notice.clone();
@@ -240,7 +241,7 @@ impl Supervisor {
         for peer in &plan.peers {
             PeerFolder(&peer.directory).set_leaving(false)?;
         }
-        for event in files::write_plan(&self.state, plan, Timestamp::now())? {
+        for event in files::write_plan(&self.state, &manifest.network, plan, Timestamp::now())? {
             self.reporter.report(&event);
         }
         Ok(())
@@ -264,7 +265,7 @@ impl Supervisor {
 
     /// Applies a changed manifest. One that is not valid is reported, and the network stays as it is.
     fn handle_manifest_change(&mut self, text: Result<String, String>) {
-        let outcome = self.parse_changed_manifest(text).and_then(|manifest| self.apply_manifest(manifest));
+        let outcome = self.parse_changed_manifest(text).and_then(|manifest| self.apply_manifest(&manifest));
         let was_rejected = self.rejection.is_some();
         self.rejection = outcome.as_ref().err().map(Failure::to_string);
         match outcome {
@@ -280,10 +281,10 @@ impl Supervisor {
     }
 
     /// True if this changes the network.
-    fn apply_manifest(&mut self, manifest: LocalManifest) -> Result<bool, Failure> {
-        let plan = self.plan(&manifest, None)?;
-        self.prepare(&plan)?;
-        self.manifest = manifest;
+    fn apply_manifest(&mut self, manifest: &LocalManifest) -> Result<bool, Failure> {
+        let plan = self.plan(manifest, None)?;
+        self.prepare(manifest, &plan)?;
+        self.manifest = manifest.clone();
         self.enrolment.update(self.manifest.network.clone());
         let from = self.fleet.peer_count();
         let to = plan.peers.len();
@@ -297,8 +298,8 @@ impl Supervisor {
         if self.fleet.planned().iter().any(|peer| !pools.contains(peer.pool.as_str())) {
             // The peers of a removed pool may know no peer that stays. Now that they are marked, a plan has
             // files with new seeds for them.
-            let with_leaving = self.plan(&self.manifest.clone(), None)?;
-            self.prepare(&with_leaving)?;
+            let with_leaving = self.plan(manifest, None)?;
+            self.prepare(manifest, &with_leaving)?;
         }
         let difference = self.fleet.set_plan(plan, self.manifest.shutdown_deadline());
         let has_changed = difference != Difference::default();
@@ -311,8 +312,9 @@ impl Supervisor {
 
     /// Plans the same manifest again, and writes the files that differ. `down` is as for [`Self::plan`].
     fn plan_again(&mut self, down: Option<&str>) -> Result<(), Failure> {
-        let plan = self.plan(&self.manifest.clone(), down)?;
-        self.prepare(&plan)?;
+        let manifest = self.manifest.clone();
+        let plan = self.plan(&manifest, down)?;
+        self.prepare(&manifest, &plan)?;
         self.fleet.reassign_ports(plan, self.manifest.shutdown_deadline());
         Ok(())
     }

@@ -97,8 +97,7 @@ pub(crate) fn is_served_by(rendered: &RenderedPool) -> bool {
 /// directory of a pool without applications lists none, so that its peers refuse the former ones.
 pub fn serving_pools<'a>(network: &'a Validated, observed: &'a ObservedNetwork) -> Vec<&'a str> {
     let is_mounted = |name: &str, pool: &ObservedPool| {
-        let secret = names::application_service(&network.name, name);
-        let has_secret = observed.owned.iter().any(|it| it.kind == "Secret" && it.name == secret);
+        let has_secret = observed.owns("Secret", &names::application_service(&network.name, name));
         let has_old_pods =
             pool.pods.values().any(|pod| !pool.is_settled || pod.revision != pool.update_revision);
         pool.rendered.as_ref().is_some_and(is_served_by) || has_secret && has_old_pods

@@ -62,6 +62,12 @@ pub(crate) fn revoked_before(network: &Validated, peer: &str) -> Option<i64> {
     entries.filter_map(|revoked| parse_time(revoked.issued_before.as_deref()?).ok()).max()
 }
 
+/// The earliest start that a new certificate of a peer may have. A revocation at a future time is ignored,
+/// because it would revoke the new certificate too.
+pub fn valid_from(network: &Validated, peer: &str, now_unix_ms: i64) -> Option<i64> {
+    revoked_before(network, peer).filter(|before| *before <= now_unix_ms)
+}
+
 /// A [refusal](crate::hold) for each entry of `spec.bans` and `spec.revoked` that would probably miss its
 /// peer.
 pub(crate) fn find_mistaken_names(network: &Validated) -> Vec<Problem> {

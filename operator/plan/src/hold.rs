@@ -45,9 +45,9 @@ fn find_unsupported_peer(network: &Validated, observed: &ObservedNetwork) -> Opt
     if network.spec.image.as_deref().and_then(Version::from_image) == Some(oldest) {
         return None;
     }
-    let pods = observed.pools.values().flat_map(|pool| pool.pods.values());
-    let (peer, version) = pods
-        .filter_map(|pod| Some((&pod.name, pod.peer.as_ref()?.as_ref().ok()?.version())))
+    let (peer, version) = observed
+        .pods()
+        .filter_map(|pod| Some((&pod.name, pod.report()?.version())))
         .find(|(_, version)| Version::parse(version).is_some_and(|version| version < oldest))?;
     let message = format!(
         "must name an image with the tag {oldest}, because {peer} runs {version}: upgrade it to {oldest} first."

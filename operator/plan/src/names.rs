@@ -226,11 +226,9 @@ pub fn pool_selector(network: &str, pool: &str) -> BTreeMap<String, String> {
     labels
 }
 
-/// The selector of the default pool as text, `key=value` joined by commas: what `status.selector` holds,
-/// since `spec.replicas` counts that pool.
-pub fn selector_text(network: &str) -> String {
-    let selector = pool_selector(network, POOL);
-    let pairs: Vec<String> = selector.iter().map(|(key, value)| format!("{key}={value}")).collect();
+/// Labels as the text of a selector: `key=value`, joined by commas.
+pub fn selector_text(labels: &BTreeMap<String, String>) -> String {
+    let pairs: Vec<String> = labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
     pairs.join(",")
 }
 

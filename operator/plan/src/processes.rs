@@ -10,7 +10,7 @@ use sorcha_config::ConfigFile;
 
 pub use crate::coverage::Notice;
 use crate::model::network::Validated;
-use crate::{coverage, denied, names, partners, peer_config};
+use crate::{coverage, names, partners, peer_config};
 
 /// Preferred distance between the ports of two peers.
 pub const PORTS_STRIDE: u16 = 20;
@@ -56,12 +56,9 @@ pub struct Ports {
     pub admin: u16,
 }
 
-/// Everything that local mode runs.
+/// Everything that local mode runs. What is the same for all peers comes from the manifest.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProcessPlan {
-    pub network: String,
-    pub network_id: String,
-    pub trust_domain: String,
     /// In order of pool, then ordinal.
     pub peers: Vec<PeerProcess>,
     /// Removed peers, which run until they have handed over their transactions.
@@ -86,12 +83,7 @@ pub struct PeerProcess {
     /// `spec.bootstrap.addresses`. The configuration has them after the addresses of the network's own first
     /// peers.
     pub bootstrap: Vec<String>,
-    /// The file `denied` beside it.
-    pub denied: String,
-    /// Roots of other organisations that it trusts, as PEM.
-    pub federated: String,
-    /// Retired roots of partners, as PEM.
-    pub retired_partner_roots: String,
+
     /// The file `partners` beside its configuration.
     pub partners: String,
 }
@@ -123,8 +115,7 @@ pub fn plan_processes(network: &Validated, machine: &ObservedMachine) -> Result<
     let given = ports(network, &members, machine)?;
     let shared = peer_config::shared(network);
     let is_declaring = machine.has_declared_registers || !network.spec.registers.is_empty();
-    let denied = denied::text(network);
-    let federated = network.federated_roots();
+
     let all_seeds: Vec<(&str, u32)> =
         wanted.iter().copied().filter(|(_, ordinal)| *ordinal < peer_config::SEEDS).collect();
     let peers = members.iter().map(|&(pool, ordinal)| {
@@ -146,36 +137,21 @@ pub fn plan_processes(network: &Validated, machine: &ObservedMachine) -> Result<
             .with("bootstrap.addresses", peer_config::bootstrap(seeds, network))
             .with("tls.directory", text(&directory.join("tls"))?)
             .with("state.directory", text(&directory.join("state"))?);
-        let uri = network.peer_uri(&name);
-        let pool = pool.to_owned();
-        let denied = denied.clone();
-        let federated = federated.clone();
-        let bootstrap = network.spec.bootstrap.addresses.clone();
         Ok(PeerProcess {
+            uri: network.peer_uri(&name),
             name,
-            pool,
+            pool: pool.to_owned(),
             ordinal,
-            uri,
             directory,
             ports,
             config,
-            bootstrap,
-            denied,
-            federated,
-            retired_partner_roots: network.retired_partner_roots(),
+            bootstrap: network.spec.bootstrap.addresses.clone(),
             partners: partners::file_text(network, &other_seeds),
         })
     });
     let mut peers = peers.collect::<Result<Vec<_>, _>>()?;
     let leaving = peers.split_off(wanted.len());
-    Ok(ProcessPlan {
-        network: network.name.clone(),
-        network_id: network.network_id.clone(),
-        trust_domain: network.spec.tls.trust_domain.clone(),
-        peers,
-        leaving,
-        notices: coverage::notices(&network.spec),
-    })
+    Ok(ProcessPlan { peers, leaving, notices: coverage::notices(&network.spec) })
 }
 
 /// Pool and ordinal of a peer of this network, by its name.

@@ -18,7 +18,7 @@ use sorcha_text::peer_name;
 use crate::model::backup_state::BackupState;
 use crate::model::members::{Member, Members};
 use crate::model::network::Validated;
-use crate::model::observed::ObservedNetwork;
+use crate::model::observed::{ObservedNetwork, ObservedPod};
 pub use crate::model::registers::{
     HeldRegister, PeerRegisters, RegisterProblem, RegistersAnswer, RegistersState, VerifiedDeclaration,
 };
@@ -95,8 +95,7 @@ pub struct NextDeclaration {
 /// The peers of a network in a cluster; `None` if the manifest has no register and no peer reports one of the
 /// operator.
 pub fn cluster_peers(network: &Validated, observed: &ObservedNetwork) -> Option<Vec<PoolPeer>> {
-    let pods = observed.pools.values().flat_map(|pool| pool.pods.values());
-    let mut reports = pods.filter_map(|pod| pod.peer.as_ref()?.as_ref().ok());
+    let mut reports = observed.pods().filter_map(ObservedPod::report);
     if network.spec.registers.is_empty() && !reports.any(|report| report.has_operator_registers) {
         return None;
     }
@@ -442,9 +441,7 @@ impl<'a> Planner<'a> {
 
 /// Whether a URI has the form of a pool's peer. Other peers of the trust domain have joined with a token.
 fn is_of_pool(network: &Validated, uri: &str) -> bool {
-    let rest = uri.strip_prefix(&network.peer_uri(&format!("{}-", network.name)));
-    let parts = rest.and_then(|rest| rest.rsplit_once('-'));
-    parts.is_some_and(|(pool, ordinal)| network.pool(pool).is_some() && ordinal.parse::<u32>().is_ok())
+    uri.strip_prefix(&network.peer_uri("")).and_then(|peer| network.find_pool_of(peer)).is_some()
 }
 
 fn short_name(uri: &str) -> &str {

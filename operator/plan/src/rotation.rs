@@ -14,10 +14,6 @@ use crate::model::observed::{ObservedPeer, RootChange, SigningRoot};
 use crate::model::step::RotationStep;
 use crate::sha256;
 
-/// A root is rotated once less than a third of its life is left, the same share at which certificates are
-/// renewed.
-const ROTATED_AT_SHARE: i64 = 3;
-
 /// A peer that a rotation has to wait for.
 #[derive(Debug, Clone, Copy)]
 pub struct RotatingPeer<'a> {
@@ -109,16 +105,9 @@ fn is_skipped(network: &Validated, authority: &SigningRoot, name: &str) -> bool 
     network.rotate_without.iter().any(|entry| skipped_name(entry) == name && !is_stale(authority, entry))
 }
 
-/// When the last third of a root's life begins, in milliseconds since the Unix epoch.
-pub(crate) fn last_third_unix_ms(authority: &SigningRoot) -> i64 {
-    let begin = authority.not_before_unix_ms;
-    let end = authority.not_after_unix_ms;
-    end.saturating_sub(end.saturating_sub(begin) / ROTATED_AT_SHARE)
-}
-
 /// Starts a rotation if the root's age or a person asks for it.
 fn start_if_due(network: &Validated, authority: &SigningRoot, now_unix_ms: i64) -> RotationState {
-    let late = last_third_unix_ms(authority);
+    let late = authority.renewal_unix_ms();
     let wanted = network.spec.tls.rotate_authority_after.as_ref().and_then(DurationText::milliseconds);
     let due = wanted.map_or(late, |age| late.min(authority.not_before_unix_ms.saturating_add_unsigned(age)));
     let announce = |request: &str, stale_skips: String| {

@@ -4,6 +4,7 @@
 //! and [`registers`] declares private registers. The controller and local mode implement
 //! [`enrolment::IdentitySource`] and [`dashboard::NetworkSource`], which find networks and their keys.
 
+mod authority;
 pub mod dashboard;
 pub mod enrolment;
 pub mod manifest;
@@ -12,5 +13,6 @@ pub mod registers;
 mod signer;
 mod tls;
 
-pub use signer::{CROSS_CERTIFICATES_MAX, RETIRED_MAX, Signer};
+pub use authority::{StoredAuthority, join_pem};
+pub use signer::{Signer, check_certificate, request_certificate};
 pub use sorcha_text::error_chain;

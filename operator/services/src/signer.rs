@@ -5,9 +5,11 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use jiff::{SignedDuration, Timestamp};
-use sha2::{Digest as _, Sha256};
-use sorcha_operator_plan::observed;
-use sorcha_pki::{Authority, IssueRequest, SpiffeId};
+
+use sorcha_operator_plan::observed::{ObservedCertificate, SigningRoot};
+use sorcha_pki::{
+    Authority, IssueRequest, SigningKey, SpiffeId, TrustBundle, certificates_from_pem, describe,
+};
 use sorcha_registers::operator_uri;
 
 use crate::peers::Identity;
@@ -16,18 +18,13 @@ use crate::tls;
 /// Validity of the operator's own certificate, which is renewed after half of it. A guess: short enough to
 /// limit the use of a stolen one, and the authority is read from the API server only once an hour.
 const OPERATOR_VALIDITY: SignedDuration = SignedDuration::from_hours(2);
-/// Maximum number of cross-certificates: a chain allows three certificates between leaf and root, and the
-/// root itself is sent too.
-pub const CROSS_CERTIFICATES_MAX: usize = 2;
-/// Maximum number of retired roots to keep (a guess: 16 years of yearly rotations).
-pub const RETIRED_MAX: usize = 16;
 
 /// The root of a network with its key. Drop it after signing.
 pub struct Signer {
     /// The root and its key.
     pub authority: Authority,
     /// The public part, as plans and peers see it.
-    pub seen: observed::SigningRoot,
+    pub seen: SigningRoot,
     /// Certificates (DER) for this root that former roots have signed, newest first.
     pub cross_certificates: Vec<Vec<u8>>,
     /// Since when this root signs; none for a network's first root.
@@ -35,17 +32,6 @@ pub struct Signer {
 }
 
 impl Signer {
-    /// A signer for a network's first root.
-    pub fn new(authority: Authority) -> Self {
-        let seen = observed::SigningRoot {
-            bundle: authority.certificate_pem().to_owned(),
-            root: hex::encode(Sha256::digest(authority.certificate())),
-            not_after_unix_ms: authority.not_after().as_millisecond(),
-            ..observed::SigningRoot::default()
-        };
-        Self { authority, seen, cross_certificates: Vec::new(), signs_since: None }
-    }
-
     /// Issues a certificate with which the operator calls the network's peers.
     pub fn issue_identity(
         &self,
@@ -65,5 +51,34 @@ impl Signer {
         let client = tls::client_config(&issued, &bundle_pem);
         let client = Arc::new(client.map_err(|error| failed("cannot be used for TLS", &error))?);
         Ok(Identity { uri, issued, bundle_pem, retired_pem, renew_at: now + OPERATOR_VALIDITY / 2, client })
+    }
+}
+
+/// The request for a peer's certificate. `valid_from` is from [`sorcha_operator_plan::denied::valid_from`].
+pub fn request_certificate(uri: SpiffeId, valid_from: Option<i64>, now: Timestamp) -> IssueRequest {
+    let mut request = IssueRequest::new(uri, now);
+    if let Some(from) = valid_from.and_then(|unix_ms| Timestamp::from_millisecond(unix_ms).ok()) {
+        request.not_before = request.not_before.max(from);
+    }
+    request
+}
+
+/// Checks a stored certificate and its key. The certificate is usable if it names `uri`, matches the key, and
+/// was issued by the first root of `bundle`, which is the one that signs now. All three texts are PEM.
+pub fn check_certificate(certificate: &[u8], key: &[u8], uri: &str, bundle: &[u8]) -> ObservedCertificate {
+    let unusable = ObservedCertificate { not_before_unix_ms: 0, not_after_unix_ms: 0, is_usable: false };
+    let Ok(chain) = certificates_from_pem(certificate) else { return unusable };
+    let Some((leaf, intermediates)) = chain.split_first() else { return unusable };
+    let Ok(details) = describe(leaf) else { return unusable };
+    let fits = || {
+        let signing_root = TrustBundle::from_der(certificates_from_pem(bundle).ok()?.get(..1)?).ok()?;
+        // The planner checks expiry, so verify the certificate as of the start of its validity.
+        let identity = signing_root.check_leaf(leaf, intermediates, details.not_before).ok()?;
+        Some(identity.as_str() == uri && SigningKey::from_pem(key).ok()?.is_of(leaf).ok()?)
+    };
+    ObservedCertificate {
+        not_before_unix_ms: details.not_before.as_millisecond(),
+        not_after_unix_ms: details.not_after.as_millisecond(),
+        is_usable: fits().unwrap_or(false),
     }
 }

@@ -6,6 +6,7 @@ use sorcha_operator_plan::backup::{
     BackupPlan, ObservedBackup, SourceRecord, WriterCertificate, WriterReport,
 };
 use sorcha_operator_plan::names;
+use sorcha_operator_plan::observed::ObservedCertificate;
 
 use crate::cluster::{BACKUP_LOCATION, Cluster, DAY_MS, NETWORK};
 use crate::objects::{BackupWriter, Manifest, Other, secret_named};
@@ -59,8 +60,11 @@ pub(crate) fn write(
         send_write(world, &secret.name, |world| {
             world.cluster.backup_certificate =
                 world.cluster.authority.as_ref().map(|root| WriterCertificate {
-                    not_before_unix_ms: now_ms,
-                    not_after_unix_ms: now_ms + 30 * DAY_MS,
+                    certificate: ObservedCertificate {
+                        not_before_unix_ms: now_ms,
+                        not_after_unix_ms: now_ms + 30 * DAY_MS,
+                        is_usable: true,
+                    },
                     bundle: root.bundle.clone(),
                 });
             world.cluster.others.insert(secret.clone(), Other { owner, applied: 0 });

@@ -61,7 +61,7 @@ impl Tokens {
                 let queue = Arc::clone(queue);
                 let key = network.clone();
                 let api: Api<PartialObjectMeta<DynamicObject>> =
-                    Api::namespaced_with(client.clone(), &network.namespace, &Kind::Secret.resource());
+                    Kind::Secret.api(client.clone(), Some(&network.namespace));
                 let config =
                     Config::default().fields(&format!("metadata.name={name}")).timeout(WATCH_SECONDS);
                 let mut watch = JoinSet::new();

@@ -7,8 +7,9 @@ use kube::api::{DeleteParams, Preconditions};
 use serde_json::Value;
 use sorcha_operator_kube::{Kind, none_if_status};
 use sorcha_operator_plan::observed::ObjectName;
+use sorcha_operator_services::error_chain;
 use tokio::time::Instant;
-use tracing::info;
+use tracing::{info, warn};
 
 use super::{ApplyError, Executor};
 use crate::observe::{CachedClaim, has_served, read_answer};
@@ -89,6 +90,18 @@ pub(crate) async fn prune(executor: &Executor<'_>, object: &ObjectName) -> Resul
     delete(executor, kind, &object.name, &seen.uid).await?;
     executor.cache.remove(executor.key, kind, &object.name, Some(&seen.uid));
     Ok(())
+}
+
+/// Patches a pod. A failure is only logged, with its `consequence`. Returns false after a failure.
+pub(crate) async fn try_patch_pod(
+    executor: &Executor<'_>,
+    pod: &str,
+    change: &Value,
+    consequence: &str,
+) -> bool {
+    let Executor { objects, key, .. } = executor;
+    let patched = none_if_status(404, objects.merge(Kind::Pod, &key.namespace, pod, change).await);
+    patched.inspect_err(|error| warn!(network = %key, pod, "{consequence}: {}", error_chain(error))).is_ok()
 }
 
 /// Deletes the object only if it has this uid. Returns whether it existed.

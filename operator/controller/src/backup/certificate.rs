@@ -5,13 +5,12 @@ use jiff::Timestamp;
 use sorcha_operator_kube::{ApiError, Kind};
 use sorcha_operator_plan::backup::{CertificateOrder, WriterCertificate};
 use sorcha_operator_plan::names;
-use sorcha_operator_services::Signer;
+use sorcha_operator_services::{Signer, check_certificate, request_certificate};
+use sorcha_pki::SpiffeId;
 use sorcha_pki::enrolment::BACKUP;
 use sorcha_pki::files::{CERTIFICATE_FILE, KEY_FILE, TRUST_FILE};
-use sorcha_pki::{IssueRequest, SpiffeId, TrustBundle, certificates_from_pem};
 
 use super::error::BackupError;
-use crate::ca::pool::check_certificate;
 use crate::ca::secret::{Secrets, StoredSecret, is_marked, next_version, text};
 use crate::ca::{CaError, CaScope};
 
@@ -27,15 +26,14 @@ impl CachedCertificate {
     fn of(stored: &StoredSecret, scope: &CaScope) -> Self {
         let content = || {
             let bundle = stored.value(TRUST_FILE)?;
-            let signing_root = TrustBundle::from_der(certificates_from_pem(bundle).ok()?.get(..1)?).ok()?;
+
             let certificate = stored.value(CERTIFICATE_FILE)?;
             let key = stored.value(KEY_FILE)?;
-            let checked = check_certificate(certificate, key, &scope.peer_uri(BACKUP), Some(&signing_root));
+            let checked = check_certificate(certificate, key, &scope.peer_uri(BACKUP), bundle);
             let is_complete =
                 checked.is_usable && is_marked(stored, scope, &names::backup_labels(&scope.network));
             is_complete.then(|| WriterCertificate {
-                not_before_unix_ms: checked.not_before_unix_ms,
-                not_after_unix_ms: checked.not_after_unix_ms,
+                certificate: checked,
                 bundle: String::from_utf8_lossy(bundle).into_owned(),
             })
         };
@@ -67,9 +65,8 @@ pub(super) async fn issue(
     let failed = |error: &dyn std::fmt::Display| {
         CaError::NotIssued(format!("its certificate was not issued: {error}"))
     };
-    let mut request = IssueRequest::new(order.uri.parse::<SpiffeId>().map_err(|error| failed(&error))?, now);
-    let valid_from = order.valid_from.and_then(|unix_ms| Timestamp::from_millisecond(unix_ms).ok());
-    request.not_before = valid_from.map_or(request.not_before, |from| request.not_before.max(from));
+    let uri = order.uri.parse::<SpiffeId>().map_err(|error| failed(&error))?;
+    let request = request_certificate(uri, order.valid_from, now);
     let issued = signer.authority.issue(&request).map_err(|error| failed(&error))?;
     let files = [
         (CERTIFICATE_FILE, text(&issued.cert_pem)),

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use jiff::Timestamp;
 use kube::Client;
 use serde_json::{Value, json};
-use sorcha_operator_kube::{Kind, none_if_status};
+use sorcha_operator_kube::Kind;
 use sorcha_operator_plan::backup::{BackupPlan, BackupState, ObservedBackup, SourceRecord};
 use sorcha_operator_plan::names::{self, ANNOTATION_ROOTS};
 use sorcha_operator_plan::observed::ObjectName;
@@ -25,7 +25,7 @@ use tracing::{info, warn};
 use self::certificate::CachedCertificate;
 use self::error::BackupError;
 use crate::apply::Executor;
-use crate::apply::step::prune;
+use crate::apply::step::{prune, try_patch_pod};
 use crate::ca::secret::Secrets;
 use crate::ca::{Authorities, CaScope};
 use crate::observe::Diagnostics;
@@ -173,20 +173,21 @@ impl Backups {
         if let Some((pods, digest)) = &plan.refresh_pods
             && cache.refreshed_roots.replace(digest.clone()).as_ref() != Some(digest)
         {
-            annotate_pods(executor, pods, &json!({"metadata": {"annotations": {ANNOTATION_ROOTS: digest}}}))
-                .await;
+            let change = json!({"metadata": {"annotations": {ANNOTATION_ROOTS: digest}}});
+            for pod in pods {
+                if !try_patch_pod(
+                    executor,
+                    pod,
+                    &change,
+                    "the backup's roots may take a minute to reach the peers",
+                )
+                .await
+                {
+                    break;
+                }
+            }
         }
         Ok(has_written)
-    }
-}
-
-/// If this fails, the kubelet writes the roots within about a minute anyway.
-async fn annotate_pods(executor: &Executor<'_>, pods: &[String], change: &Value) {
-    let Executor { objects, key, .. } = executor;
-    for pod in pods {
-        if let Err(error) = none_if_status(404, objects.merge(Kind::Pod, &key.namespace, pod, change).await) {
-            return warn!(network = %key, pod, "the backup's roots may take a minute to reach the peers: {}", error_chain(&error));
-        }
     }
 }
 

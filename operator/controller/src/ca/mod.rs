@@ -8,14 +8,14 @@
 mod authority;
 mod cache;
 mod cert_manager;
-pub(crate) mod pool;
+mod pool;
 pub(crate) mod retention;
 pub(crate) mod secret;
 
 #[cfg(test)]
 pub(crate) mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cache::{SecretCache, SecretKey};
@@ -153,21 +153,19 @@ impl Authorities {
         };
         let signing_root = root.usable();
         let root_fingerprint = signing_root.map_or("", |it| &it.root);
-        let mut observed =
-            ObservedAuthority { certificates: std::collections::BTreeMap::new(), root: RootSecret::Absent };
+        let mut certificates = BTreeMap::new();
         for secret in pool_secrets(scope, watched) {
             let cache_key = scope.key(&secret);
             if let Some(cached) = self.cache.pool(&cache_key, version(&secret), root_fingerprint) {
-                observed.certificates.extend(cached);
+                certificates.extend(cached);
                 continue;
             }
             let stored = self.secrets.get_own(scope, &secret).await?;
             let found = stored.map_or_default(|stored| pool::read(&stored, scope, signing_root));
-            observed.certificates.extend(found.certificates.clone());
+            certificates.extend(found.certificates.clone());
             self.cache.keep_pool(cache_key, found, root_fingerprint);
         }
-        observed.root = root;
-        Ok(observed)
+        Ok(ObservedAuthority { root, certificates })
     }
 
     /// Creates or rotates the root, and writes the pools' Secrets that differ from the plan. If a write fails
@@ -303,10 +301,6 @@ impl Authorities {
     }
 
     /// Executes a step of a rotation, if the Secret has not changed since it was planned.
-    ///
-    /// - `Announce` adds the next root, so that peers trust it before it signs.
-    /// - `Switch` makes the next root sign. The previous one stays trusted.
-    /// - `Retire` ends the trust in the previous root, except for what was signed under it.
     async fn rotate(
         &self,
         scope: &CaScope,
@@ -324,7 +318,7 @@ impl Authorities {
         let stored = stored.filter(|stored| known.as_deref() == Some(stored.version()));
         self.cache.forget(&cache_key);
         let stored = stored.ok_or_else(|| CaError::Changed { secret: secret.to_owned() })?;
-        let patch = authority::rotate(&stored, step, next.as_ref(), now)?;
+        let patch = authority::rotate(&stored, step, next, now)?;
         self.secrets.patch(&scope.namespace, secret, patch).await
     }
 

@@ -11,9 +11,9 @@ use sha2::{Digest, Sha256};
 use sorcha_operator_plan::names;
 use sorcha_operator_plan::observed::{ObservedCertificate, SigningRoot};
 use sorcha_operator_plan::step::CertificatePlan;
-use sorcha_operator_services::Signer;
+use sorcha_operator_services::{Signer, check_certificate, request_certificate};
 use sorcha_pki::files::{RETIRED_FILE, TRUST_FILE};
-use sorcha_pki::{IssueRequest, SigningKey, SpiffeId, TrustBundle, certificates_from_pem, describe};
+use sorcha_pki::{SpiffeId, TrustBundle};
 
 use super::secret::{StoredSecret, is_marked, next_version, text};
 use super::{CaError, CaScope};
@@ -76,17 +76,13 @@ pub(super) fn keys(plan: &CertificatePlan, trust: &TrustFiles) -> BTreeSet<Strin
 
 /// Reads the Secret. Only certificates of the present root are usable.
 pub(super) fn read(stored: &StoredSecret, scope: &CaScope, authority: Option<&SigningRoot>) -> PoolSecret {
-    // The bundle's first root is the one that signs now.
-    let roots = authority.and_then(|authority| {
-        let roots = certificates_from_pem(authority.bundle.as_bytes()).ok()?;
-        TrustBundle::from_der(roots.get(..1)?).ok()
-    });
+    let bundle = authority.map_or_default(|root| root.bundle.as_bytes());
     let mut certificates = BTreeMap::new();
     for (name, value) in &stored.data {
         let is_peers = name != TRUST_FILE && name != RETIRED_FILE;
         let Some(peer) = name.strip_suffix(CERTIFICATE).filter(|_| is_peers) else { continue };
         let key = stored.value(&format!("{peer}{KEY}")).unwrap_or_default();
-        let seen = check_certificate(&value.0, key, &scope.peer_uri(peer), roots.as_ref());
+        let seen = check_certificate(&value.0, key, &scope.peer_uri(peer), bundle);
         certificates.insert(peer.to_owned(), seen);
     }
     let is_marked = is_marked(stored, scope, &labels_of(stored, scope));
@@ -102,29 +98,6 @@ fn labels_of(stored: &StoredSecret, scope: &CaScope) -> BTreeMap<String, String>
     let name = stored.name();
     let pool = scope.pools.iter().find(|pool| names::tls_secret(&scope.network, pool) == name);
     pool.map_or_else(|| names::labels(&scope.network), |pool| names::pool_labels(&scope.network, pool))
-}
-
-/// Checks a certificate. One that cannot be read is not usable.
-pub(crate) fn check_certificate(
-    certificate: &[u8],
-    key: &[u8],
-    uri: &str,
-    roots: Option<&TrustBundle>,
-) -> ObservedCertificate {
-    let unusable = ObservedCertificate { not_before_unix_ms: 0, not_after_unix_ms: 0, is_usable: false };
-    let Some(chain) = certificates_from_pem(certificate).ok() else { return unusable };
-    let Some((leaf, intermediates)) = chain.split_first() else { return unusable };
-    let Ok(details) = describe(leaf) else { return unusable };
-    // The planner checks expiry, so verify the certificate as of the start of its validity.
-    let fits = || {
-        let found = roots?.check_leaf(leaf, intermediates, details.not_before).ok()?;
-        Some(found.as_str() == uri && SigningKey::from_pem(key).ok()?.is_of(leaf).ok()?)
-    };
-    ObservedCertificate {
-        not_before_unix_ms: details.not_before.as_millisecond(),
-        not_after_unix_ms: details.not_after.as_millisecond(),
-        is_usable: fits().unwrap_or(false),
-    }
 }
 
 /// Issues the planned certificates. Returns the new Secret and the peers with new certificates; none if the
@@ -159,9 +132,8 @@ pub(super) fn update(
         let Some((_, uri)) = plan.peers.iter().find(|(name, _)| name == peer) else { continue };
         let uri: SpiffeId = uri.parse().map_err(|error| CaError::NotIssued(format!("{error}")))?;
         let host = names::host(peer, &scope.network, &plan.pool, &scope.namespace);
-        let mut request = IssueRequest { optional_dns_names: vec![host], ..IssueRequest::new(uri, now) };
-        let counts = plan.valid_from.get(peer).and_then(|ms| Timestamp::from_millisecond(*ms).ok());
-        request.not_before = counts.map_or(request.not_before, |counts| request.not_before.max(counts));
+        let mut request = request_certificate(uri, plan.valid_from.get(peer).copied(), now);
+        request.optional_dns_names = vec![host];
         let issued = signer.authority.issue(&request).map_err(|error| {
             CaError::NotIssued(format!("the certificate of {peer} was not issued: {error}"))
         })?;

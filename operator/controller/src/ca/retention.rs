@@ -76,10 +76,9 @@ mod tests {
         // added is kept.
         let owner = |kind: &str, name: &str, uid: &str| json!({"apiVersion": "v1", "kind": kind, "name": name, "uid": uid});
         let put = |owners: Value| {
-            let mut server = server.lock().unwrap();
-            let mut secret = server.secrets["ledger-ca"].clone();
-            secret["metadata"]["ownerReferences"] = owners;
-            server.put("ledger-ca", secret);
+            server.lock().unwrap().edit("ledger-ca", |secret| {
+                secret["metadata"]["ownerReferences"] = owners;
+            });
         };
         put(json!([owner("SorchaPeerNetwork", "ledger", "uid-0"), owner("ConfigMap", "backup", "uid-7")]));
         assert_eq!((settle(&server, &authorities, &goes).await, owner_uids(&server).len()), (1, 2));
@@ -101,15 +100,14 @@ mod tests {
         assert_eq!(made["argocd.argoproj.io/sync-options"], "Prune=false,Delete=false");
         assert_eq!(made["kustomize.toolkit.fluxcd.io/prune"], "disabled");
         let strip = |managed: bool| {
-            let mut server = server.lock().unwrap();
-            let mut secret = server.secrets["ledger-ca"].clone();
-            secret["metadata"]["annotations"] = json!({"example.org/mine": "1"});
-            if !managed {
-                secret["metadata"]["labels"] = json!({});
-            }
-            server.put("ledger-ca", secret);
+            server.lock().unwrap().edit("ledger-ca", |secret| {
+                secret["metadata"]["annotations"] = json!({"example.org/mine": "1"});
+                if !managed {
+                    secret["metadata"]["labels"] = json!({});
+                }
+            });
         };
-        // A Secret created by an earlier version of the operator.
+        // A Secret of the operator that has lost the annotations.
         strip(true);
         assert_eq!(settle(&server, &authorities, &keep()).await, 1);
         let after = annotations();

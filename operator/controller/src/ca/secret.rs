@@ -140,9 +140,9 @@ impl SecretPatch {
         Self { metadata: ObjectMeta { resource_version, ..ObjectMeta::default() }, data: BTreeMap::new() }
     }
 
-    /// Sets a value, or removes it.
-    pub(crate) fn set(&mut self, key: &'static str, value: Option<ByteString>) {
-        self.data.insert(key, value);
+    /// An empty value removes the entry.
+    pub(crate) fn set(&mut self, key: &'static str, value: &str) {
+        self.data.insert(key, (!value.is_empty()).then(|| text(value)));
     }
 
     pub(crate) fn set_owners(&mut self, owners: Vec<OwnerReference>) {

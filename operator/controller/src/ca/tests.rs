@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::ByteString;
 use kube::Client;
 use kube::client::Body;
 use serde_json::{Value, json};
@@ -33,6 +34,13 @@ impl Server {
         secret["metadata"]["resourceVersion"] = json!(self.versions.to_string());
         self.secrets.insert(name.to_owned(), secret.clone());
         secret
+    }
+
+    /// Changes a Secret, as another program would.
+    pub(super) fn edit(&mut self, name: &str, change: impl FnOnce(&mut Value)) {
+        let mut secret = self.secrets[name].clone();
+        change(&mut secret);
+        self.put(name, secret);
     }
 
     /// Applies a merge patch (RFC 7396) to the fields of a Secret that the operator changes.
@@ -208,7 +216,7 @@ async fn an_authority_is_made_once_and_every_peer_gets_a_certificate_that_fits()
     for peer in peers {
         let seen = &observed.certificates[peer];
         assert!(seen.is_usable && seen.not_after_unix_ms == day(30).as_millisecond(), "{peer}: {seen:?}");
-        let certificate = ByteText::of(&values(&server, SECRET)[&format!("{peer}.crt")]).0;
+        let certificate = pool_file(&server, &format!("{peer}.crt"));
         let details = describe(&certificates_from_pem(certificate.as_bytes()).unwrap()[0]).unwrap();
         assert_eq!(details.dns_names, [format!("{peer}.ledger-peers.default.svc")]);
     }
@@ -260,14 +268,11 @@ async fn scaling_keeps_the_keys_that_stay_and_drops_those_that_go() {
 #[tokio::test]
 async fn a_certificate_of_another_peer_or_with_a_broken_key_is_unusable() {
     let (server, authorities) = with_peers(&["ledger-peers-0", "ledger-peers-1", "ledger-peers-2"]).await;
-    {
-        let mut server = server.lock().unwrap();
-        let mut secret = server.secrets[SECRET].clone();
+    server.lock().unwrap().edit(SECRET, |secret| {
         secret["data"]["ledger-peers-0.crt"] = secret["data"]["ledger-peers-1.crt"].clone();
         secret["data"]["ledger-peers-2.key"] = json!("bm8ga2V5");
         secret["data"]["ledger-peers-3.crt"] = json!("bm8gY2VydGlmaWNhdGU=");
-        server.put(SECRET, secret);
-    }
+    });
     let observed = authorities.observe(&scope(), &watched(&server), day(1)).await.unwrap();
     let fits = |peer: &str| observed.certificates[peer].is_usable;
     assert_eq!(
@@ -283,8 +288,8 @@ async fn a_certificate_of_another_peer_or_with_a_broken_key_is_unusable() {
     // The peers' trust bundle is updated even if no certificate is issued.
     let plan = pool(&["ledger-peers-1"], &[]);
     authorities.ensure(&scope(), &keep(), &[plan], day(1)).await.unwrap();
-    let bundle = ByteText::of(&values(&server, SECRET)["ca.crt"]);
-    assert_eq!(bundle.0, other.certificate_pem());
+    let bundle = pool_file(&server, "ca.crt");
+    assert_eq!(bundle, other.certificate_pem());
 }
 
 #[tokio::test]
@@ -301,7 +306,7 @@ async fn a_root_is_changed_in_turns_and_a_stale_operator_issues_nothing_of_the_o
         let plan = AuthorityPlan { rotation, ..keep() };
         authorities.ensure(&scope(), &plan, &[pool(&[peer], issue)], day(1)).await
     };
-    let trust = || ByteText::of(&values(&server, SECRET)["ca.crt"]).0;
+    let trust = || pool_file(&server, "ca.crt");
     let (first, _) = seen(&authorities).await;
 
     let announce = RotationStep::Announce { request: "now".into(), stale_skips: "a,b".into() };
@@ -333,7 +338,7 @@ async fn a_root_is_changed_in_turns_and_a_stale_operator_issues_nothing_of_the_o
     let (last, fits) = seen(&authorities).await;
     assert_eq!((&last.root, &last.change, fits), (&leaving.root, &RootChange::None, true));
     assert_eq!((trust(), &last.retired), (last.bundle.clone(), &first.bundle));
-    assert_eq!(ByteText::of(&values(&server, SECRET)["retired.crt"]).0, first.bundle);
+    assert_eq!(pool_file(&server, "retired.crt"), first.bundle);
     let left: Vec<String> = values(&server, "ledger-ca").into_keys().collect();
     assert_eq!(left, ["retired.crt", "tls.crt", "tls.key", "ways.crt"], "no key of the old root is left");
     assert_eq!(ensure(&authorities, None, &[]).await.unwrap(), []);
@@ -346,25 +351,26 @@ async fn a_federated_root_is_trusted_and_an_invalid_one_is_refused() {
     let with =
         |federated: &str| CertificatePlan { federated: federated.into(), ..pool(&["ledger-peers-0"], &[]) };
     authorities.ensure(&scope(), &keep(), &[with(other.certificate_pem())], day(1)).await.unwrap();
-    assert!(ByteText::of(&values(&server, SECRET)["ca.crt"]).0.ends_with(other.certificate_pem()));
+    assert!(pool_file(&server, "ca.crt").ends_with(other.certificate_pem()));
     let wrong = "-----BEGIN CERTIFICATE-----\nbm9uZQ==\n-----END CERTIFICATE-----\n";
     let refused =
         authorities.ensure(&scope(), &keep(), &[with(wrong)], day(1)).await.unwrap_err().to_string();
     assert!(refused.starts_with("spec.tls.federated cannot be trusted"), "{refused}");
 }
 
-struct ByteText(String);
+/// One value of the pool's Secret.
+fn pool_file(server: &Shared, file: &str) -> String {
+    let bytes: ByteString = serde_json::from_value(values(server, SECRET)[file].clone()).unwrap();
+    String::from_utf8(bytes.0).unwrap()
+}
 
-impl ByteText {
-    fn of(value: &Value) -> Self {
-        let bytes: k8s_openapi::ByteString = serde_json::from_value(value.clone()).unwrap();
-        Self(String::from_utf8(bytes.0).unwrap())
-    }
+/// The data of a Secret with this certificate and key.
+fn key_pair(certificate: &str, key: &str) -> Value {
+    json!({"tls.crt": ByteString(certificate.into()), "tls.key": ByteString(key.into())})
 }
 
 fn put_authority(server: &Shared, authority: &Authority) {
-    let bytes = |text: &str| json!(k8s_openapi::ByteString(text.as_bytes().to_vec()));
-    let data = json!({"tls.crt": bytes(authority.certificate_pem()), "tls.key": bytes(authority.key_pem())});
+    let data = key_pair(authority.certificate_pem(), authority.key_pem());
     server.lock().unwrap().put("ledger-ca", json!({"data": data, "metadata": {}}));
 }
 
@@ -382,26 +388,16 @@ async fn a_user_provided_root_is_adopted_and_one_that_cannot_sign_is_reported_an
     let elsewhere = Authority::generate("elsewhere.org", day(0), ROOT_VALIDITY).unwrap();
     let over = Authority::generate("example.org", day(-20), SignedDuration::from_hours(24)).unwrap();
     let another_key = Authority::generate("example.org", day(0), ROOT_VALIDITY).unwrap();
-    let bytes = |text: &str| json!(k8s_openapi::ByteString(text.as_bytes().to_vec()));
     let table = [
         (json!({}), "it has no tls.crt; it needs tls.crt and tls.key"),
-        (json!({"tls.crt": bytes(own.certificate_pem())}), "it has no tls.key"),
+        (json!({"tls.crt": ByteString(own.certificate_pem().into())}), "it has no tls.key"),
+        (key_pair("x", own.key_pem()), "the CA certificate is not readable"),
+        (key_pair(own.certificate_pem(), another_key.key_pem()), "does not belong to the CA certificate"),
         (
-            json!({"tls.crt": bytes("x"), "tls.key": bytes(own.key_pem())}),
-            "the CA certificate is not readable",
-        ),
-        (
-            json!({"tls.crt": bytes(own.certificate_pem()), "tls.key": bytes(another_key.key_pem())}),
-            "does not belong to the CA certificate",
-        ),
-        (
-            json!({"tls.crt": bytes(elsewhere.certificate_pem()), "tls.key": bytes(elsewhere.key_pem())}),
+            key_pair(elsewhere.certificate_pem(), elsewhere.key_pem()),
             "belongs to the trust domain elsewhere.org, and the manifest asks for example.org",
         ),
-        (
-            json!({"tls.crt": bytes(over.certificate_pem()), "tls.key": bytes(over.key_pem())}),
-            "its root expired at",
-        ),
+        (key_pair(over.certificate_pem(), over.key_pem()), "its root expired at"),
     ];
     for (data, wanted) in table {
         server.lock().unwrap().put("ledger-ca", json!({"data": data, "metadata": {}}));
@@ -420,8 +416,7 @@ async fn a_user_provided_root_is_adopted_and_one_that_cannot_sign_is_reported_an
 async fn a_foreign_or_changed_secret_is_not_written() {
     let (server, authorities) = with_peers(&["ledger-peers-0"]).await;
     let plan = || [pool(&["ledger-peers-0", "ledger-peers-1"], &["ledger-peers-1"])];
-    let secret = server.lock().unwrap().secrets[SECRET].clone();
-    server.lock().unwrap().put(SECRET, secret.clone());
+    server.lock().unwrap().edit(SECRET, |_| ());
     let changed = authorities.ensure(&scope(), &keep(), &plan(), day(1)).await.unwrap_err();
     assert!(matches!(changed, CaError::Changed { .. }), "{changed}");
 
@@ -461,12 +456,9 @@ async fn a_panic_while_issuing_is_not_retried_as_a_conflict() {
 #[tokio::test]
 async fn a_pool_too_large_for_a_secret_is_refused_before_it_is_sent() {
     let (server, authorities) = with_peers(&["ledger-peers-0"]).await;
-    {
-        let mut server = server.lock().unwrap();
-        let mut secret = server.secrets[SECRET].clone();
-        secret["data"]["ledger-peers-1.crt"] = json!(k8s_openapi::ByteString(vec![b'x'; 1024 * 1024]));
-        server.put(SECRET, secret);
-    }
+    server.lock().unwrap().edit(SECRET, |secret| {
+        secret["data"]["ledger-peers-1.crt"] = json!(ByteString(vec![b'x'; 1024 * 1024]));
+    });
     authorities.observe(&scope(), &watched(&server), day(1)).await.unwrap();
     let plan = pool(&["ledger-peers-0", "ledger-peers-1"], &["ledger-peers-0"]);
     requests(&server);

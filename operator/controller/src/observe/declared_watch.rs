@@ -37,11 +37,7 @@ pub(super) struct DeclaredWatch {
 impl DeclaredWatch {
     /// Keeps the cache up to date. Never returns.
     pub(super) async fn run(self: Arc<Self>, client: Client, config: Config) {
-        let resource = Kind::SorchaApplication.resource();
-        let api: Api<DynamicObject> = match &self.scope {
-            Some(namespace) => Api::namespaced_with(client, namespace, &resource),
-            None => Api::all_with(client, &resource),
-        };
+        let api: Api<DynamicObject> = Kind::SorchaApplication.api(client, self.scope.as_deref());
         let start = || watcher(api.clone(), config.clone()).boxed();
         let mut events = start();
         let mut listed = BTreeSet::new();

@@ -28,11 +28,7 @@ pub(super) async fn route_support(client: &Client, namespace: Option<&str>) -> R
         Ok(false) => return RouteSupport::Missing,
         Err(_) => return RouteSupport::Unknown,
     }
-    let resource = Kind::TlsRoute.resource();
-    let api: Api<DynamicObject> = match namespace {
-        Some(namespace) => Api::namespaced_with(client.clone(), namespace, &resource),
-        None => Api::all_with(client.clone(), &resource),
-    };
+    let api: Api<DynamicObject> = Kind::TlsRoute.api(client.clone(), namespace);
     let first = ListParams::default().limit(1);
     match ask("list tlsroutes".to_owned(), DEADLINE, api.list_metadata(&first)).await {
         Ok(_) => RouteSupport::Available,

@@ -14,11 +14,9 @@ mod volumes;
 mod watch;
 
 pub(crate) use cache::{Cache, CachedClaim, Network};
-pub(crate) use declared::{ApplicationRef, CachedApplication, DeclaredCache, network_of};
+pub(crate) use declared::{ApplicationRef, CachedApplication, network_of};
 pub(crate) use diagnostics::Diagnostics;
 pub(crate) use discovery::assigns_ids;
-pub(crate) use nodes::NodeCache;
 pub(crate) use pod::{has_served, is_kept, read_answer};
-pub(crate) use started_peers::StartedPeers;
 pub(crate) use volumes::VolumeCache;
 pub(crate) use watch::{WATCH_SECONDS, Watches};

@@ -53,7 +53,7 @@ pub(crate) fn read_answer(kind: Kind, live: &Value) -> Option<CachedObject> {
 /// A StatefulSet; none if its pool is unknown.
 pub(super) fn set(set: &Set) -> Option<CachedSet> {
     let Set { metadata, spec, status, .. } = set;
-    let annotation = |key: &str| metadata.annotations.as_ref()?.get(key).map(String::as_str);
+
     let status = status.as_ref();
     let immutable = json!({
         "selector": spec.selector,
@@ -65,24 +65,27 @@ pub(super) fn set(set: &Set) -> Option<CachedSet> {
         pool: set_pool(metadata)?.into(),
         created_unix_ms: unix_ms(metadata.creation_timestamp.as_ref()),
         replicas: spec.replicas.map_or(1, |replicas| u32::try_from(replicas).unwrap_or_default()),
-        stopped: annotation(ANNOTATION_STOPPED).and_then(|it| it.parse().ok()).unwrap_or_default(),
+        stopped: annotation(metadata, ANNOTATION_STOPPED).and_then(|it| it.parse().ok()).unwrap_or_default(),
         is_settled: status.and_then(|it| it.observed_generation) == metadata.generation,
         update_revision: status.and_then(|it| it.update_revision.as_deref()).map(Into::into),
-        rendered: annotation(ANNOTATION_RENDERED).map(Into::into),
+        rendered: annotation(metadata, ANNOTATION_RENDERED).map(Into::into),
         immutable: immutable.to_string().into(),
     })
 }
 
-/// The pool of an object, by its label.
-fn pool_of(metadata: &ObjectMeta) -> Option<&str> {
-    metadata.labels.as_ref()?.get(LABEL_POOL).map(String::as_str)
+fn label<'a>(metadata: &'a ObjectMeta, key: &str) -> Option<&'a str> {
+    metadata.labels.as_ref()?.get(key).map(String::as_str)
+}
+
+fn annotation<'a>(metadata: &'a ObjectMeta, key: &str) -> Option<&'a str> {
+    metadata.annotations.as_ref()?.get(key).map(String::as_str)
 }
 
 /// The pool by label, or by the name `<network>-<pool>`.
 fn set_pool(metadata: &ObjectMeta) -> Option<&str> {
-    pool_of(metadata).or_else(|| {
-        let network = metadata.labels.as_ref()?.get(LABEL_NETWORK)?;
-        metadata.name.as_deref()?.strip_prefix(network.as_str())?.strip_prefix('-')
+    label(metadata, LABEL_POOL).or_else(|| {
+        let network = label(metadata, LABEL_NETWORK)?;
+        metadata.name.as_deref()?.strip_prefix(network)?.strip_prefix('-')
     })
 }
 
@@ -111,7 +114,7 @@ pub(super) fn pod(pod: &Pod) -> Option<CachedPod> {
         trouble: culprit.filter(|_| is_peer_spared).and_then(container_failure),
     });
     Some(CachedPod {
-        pool: pool_of(metadata)?.into(),
+        pool: label(metadata, LABEL_POOL)?.into(),
         ordinal: ordinal(name)?,
         pod: ObservedPod {
             name: name.to_owned(),
@@ -122,12 +125,8 @@ pub(super) fn pod(pod: &Pod) -> Option<CachedPod> {
             is_orphan: !owners.any(|owner| owner.controller == Some(true)),
             node: pod.spec.node_name.clone(),
             delivery: delivery(&pod.spec),
-            revision: metadata.labels.as_ref().and_then(|it| it.get(LABEL_REVISION)).cloned(),
-            applications_digest: metadata
-                .annotations
-                .as_ref()
-                .and_then(|it| it.get(names::ANNOTATION_APPLICATIONS))
-                .cloned(),
+            revision: label(metadata, LABEL_REVISION).map(str::to_owned),
+            applications_digest: annotation(metadata, names::ANNOTATION_APPLICATIONS).map(str::to_owned),
             has_application_port: pod
                 .spec
                 .volumes
@@ -135,14 +134,8 @@ pub(super) fn pod(pod: &Pod) -> Option<CachedPod> {
                 .flatten()
                 .any(|volume| volume.name == names::APPLICATIONS_VOLUME),
             is_ready,
-            has_ready_label: metadata
-                .labels
-                .as_ref()
-                .is_some_and(|labels| labels.contains_key(names::LABEL_PEER_READY)),
-            has_copy_label: metadata
-                .labels
-                .as_ref()
-                .is_some_and(|labels| labels.contains_key(names::LABEL_COPY)),
+            has_ready_label: label(metadata, names::LABEL_PEER_READY).is_some(),
+            has_copy_label: label(metadata, names::LABEL_COPY).is_some(),
             is_node_silent: ready.is_some() && !is_ready && peer().any(|container| container.ready),
             application,
             ready_changed_unix_ms: ready
@@ -220,9 +213,7 @@ fn image(spec: &PodSpec) -> Option<String> {
 
 /// Whether an object has every annotation of [`names::keep_annotations`].
 pub(crate) fn is_kept(metadata: &ObjectMeta) -> bool {
-    let annotations = metadata.annotations.as_ref();
-    let has = |(key, value): (&String, &String)| annotations.is_some_and(|it| it.get(key) == Some(value));
-    names::keep_annotations().iter().all(has)
+    names::keep_annotations().iter().all(|(key, value)| annotation(metadata, key) == Some(value))
 }
 
 /// A volume claim; none if its name has no ordinal.
@@ -238,27 +229,27 @@ pub(super) fn claim(claim: &Claim) -> Option<CachedClaim> {
     });
     let mut conditions = status.conditions.iter().flatten();
     let resizing = conditions.find(|it| it.type_.ends_with("Error") && it.status == "True");
-    let annotations = metadata.annotations.as_ref();
+
     Some(CachedClaim {
         is_unprotected: metadata.owner_references.iter().flatten().next().is_none() && !is_kept(metadata),
 
         claim: ObservedClaim {
             name: name.to_owned(),
-            pool: pool_of(metadata)?.to_owned(),
+            pool: label(metadata, LABEL_POOL)?.to_owned(),
             ordinal: ordinal(name)?,
             requested: storage(requests).unwrap_or_default(),
             capacity: storage(status.capacity.as_ref()),
             class: claim.spec.storage_class_name.clone(),
             volume: claim.spec.volume_name.clone(),
             volume_nodes: None,
-            moved_for: annotations.and_then(|all| all.get(names::ANNOTATION_MOVED)).cloned(),
+            moved_for: annotation(metadata, names::ANNOTATION_MOVED).map(str::to_owned),
             has_source: claim.spec.volume_name.is_some()
                 || claim.spec.data_source.is_some()
                 || claim.spec.data_source_ref.is_some(),
             is_terminating: metadata.deletion_timestamp.is_some(),
-            is_handed_over: annotations.is_some_and(|it| it.contains_key(ANNOTATION_HANDED_OVER)),
+            is_handed_over: annotation(metadata, ANNOTATION_HANDED_OVER).is_some(),
             is_unused: false,
-            unused_at_version: annotations.and_then(|it| it.get(ANNOTATION_UNUSED)).cloned(),
+            unused_at_version: annotation(metadata, ANNOTATION_UNUSED).map(str::to_owned),
             created_unix_ms: unix_ms(metadata.creation_timestamp.as_ref()),
             can_grow: None,
             trouble: lost.or_else(|| resizing.map(|it| failure(&it.type_, it.message.as_deref()))),

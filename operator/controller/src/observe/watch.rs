@@ -238,12 +238,7 @@ impl Watches {
         K: Resource<DynamicType = ApiResource, Scope = DynamicResourceScope>,
         K: Clone + DeserializeOwned + Debug + Send + 'static,
     {
-        let client = self.client.clone();
-        let resource = id.kind.resource();
-        let api: Api<K> = match &id.scope {
-            Some(namespace) => Api::namespaced_with(client, namespace, &resource),
-            None => Api::all_with(client, &resource),
-        };
+        let api: Api<K> = id.kind.api(self.client.clone(), id.scope.as_deref());
         let config = if labels.is_empty() { watch_config() } else { watch_config().labels(labels) };
         // Boxed, because the objects in it are large.
         self.follow(id, watcher(api, config).boxed(), content).await;
@@ -294,13 +289,16 @@ impl Watches {
                     continue;
                 }
             };
+            if let Event::Apply(object) | Event::InitApply(object) | Event::Delete(object) = &event
+                && kind == Kind::ConfigMap
+            {
+                self.declared.note_config_map(object.meta());
+            }
             match event {
                 Event::Init => listed = Some(BTreeSet::new()),
                 Event::Apply(object) | Event::InitApply(object) => {
                     backoff.reset();
-                    if kind == Kind::ConfigMap {
-                        self.declared.note_config_map(object.meta());
-                    }
+
                     let Some((key, name)) = place_of(kind, object.meta()) else { continue };
                     let Some(content) = content(&object) else { continue };
                     self.note_start(&key, &content);
@@ -314,9 +312,6 @@ impl Watches {
                     }
                 }
                 Event::Delete(object) => {
-                    if kind == Kind::ConfigMap {
-                        self.declared.note_config_map(object.meta());
-                    }
                     let Some((key, name)) = place_of(kind, object.meta()) else { continue };
                     if let Some(content) = content(&object).filter(|_| kind == Kind::Pod) {
                         self.note_start(&key, &content);

@@ -5,15 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use sorcha_operator_plan::observed::ObservedPeer;
+use sorcha_operator_plan::observed::{ObservedNetwork, ObservedPeer};
 use sorcha_operator_plan::step::PeerAddress;
+use sorcha_operator_services::error_chain;
 use sorcha_operator_services::peers::{Connections, PeerError, printable, read_report};
 use sorcha_operator_services::registers::Declarer;
 use sorcha_proto::v1::operate_client::OperateClient;
 use sorcha_proto::v1::{DrainRequest, DrainResponse, GetReportRequest, ReloadRequest, ResumeRequest};
 use tokio::sync::Semaphore;
 use tonic::transport::Channel;
-use tonic::{Request, Response, Status};
+use tonic::{Response, Status};
 
 use crate::ca::{Authorities, CaScope};
 
@@ -27,8 +28,6 @@ const CALLS_MAX: usize = 64;
 const DRAINS_MAX: usize = 16;
 /// Timeout of all other calls, which peers answer from memory (guess).
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
-/// Longest wait for a drain. The next call continues it.
-const DRAIN_WAIT_MAX: Duration = Duration::from_secs(60);
 /// Maximum response size. A report has about 500 bytes, and up to a kilobyte more for each partner and each
 /// failed dial.
 const ANSWER_BYTES_MAX: usize = 256 * 1024;
@@ -57,15 +56,23 @@ impl Peers {
         }
     }
 
-    pub(crate) async fn report(
-        &self,
-        scope: &CaScope,
-        peer: &PeerAddress,
-    ) -> Result<ObservedPeer, PeerError> {
+    /// Asks every peer that has an address for its report, all at once.
+    pub(crate) async fn collect_reports(&self, scope: &CaScope, observed: &mut ObservedNetwork) {
+        let pods = observed.pools.values_mut().flat_map(|pool| pool.pods.values_mut());
+        let mut calls = Vec::new();
+        for pod in pods.filter(|pod| pod.can_be_called()) {
+            let Some(peer) = PeerAddress::of(pod, scope.peer_uri(&pod.name)) else { continue };
+            calls.push(async move {
+                pod.peer = Some(self.report(scope, &peer).await.map_err(|error| error_chain(&error)));
+            });
+        }
+        futures::future::join_all(calls).await;
+    }
+
+    async fn report(&self, scope: &CaScope, peer: &PeerAddress) -> Result<ObservedPeer, PeerError> {
+        let request = GetReportRequest { partners: true, ..GetReportRequest::default() };
         let answer = self.call(scope, peer, &self.calls, CALL_TIMEOUT, async |mut client| {
-            client
-                .get_report(Request::new(GetReportRequest { partners: true, ..GetReportRequest::default() }))
-                .await
+            client.get_report(request).await
         });
         read_report(peer, &answer.await?)
     }
@@ -78,14 +85,13 @@ impl Peers {
         denied: &str,
     ) -> Result<ObservedPeer, PeerError> {
         let request = ReloadRequest { denied: Some(denied.to_owned()) };
-        let answer = self.call(scope, peer, &self.calls, CALL_TIMEOUT, async |mut client| {
-            client.reload(Request::new(request.clone())).await
-        });
+        let answer = self
+            .call(scope, peer, &self.calls, CALL_TIMEOUT, async |mut client| client.reload(request).await);
         read_report(peer, &answer.await?)
     }
 
     /// Tells a peer to accept no more transactions and to hand over all it holds to peers other than
-    /// `leaving`. Returns when that is done or `wait` (at most a minute) has passed. With `leave` the other
+    /// `leaving`. Returns when that is done or `wait` has passed. With `leave` the other
     /// peers forget it afterwards.
     pub(crate) async fn drain(
         &self,
@@ -95,7 +101,6 @@ impl Peers {
         leave: bool,
         wait: Duration,
     ) -> Result<DrainResponse, PeerError> {
-        let wait = wait.min(DRAIN_WAIT_MAX);
         let request = DrainRequest {
             wait_ms: u32::try_from(wait.as_millis()).unwrap_or(u32::MAX),
             leaving: leaving.to_vec(),
@@ -103,7 +108,7 @@ impl Peers {
             force: true,
         };
         let answer = self.call(scope, peer, &self.drains, wait + CALL_TIMEOUT, async |mut client| {
-            client.drain(Request::new(request)).await
+            client.drain(request).await
         });
         let answer: DrainResponse = answer.await?;
         Ok(DrainResponse { reason: printable(&answer.reason), ..answer })
@@ -115,14 +120,9 @@ impl Peers {
         peer: &PeerAddress,
     ) -> Result<ObservedPeer, PeerError> {
         let answer = self.call(scope, peer, &self.calls, CALL_TIMEOUT, async |mut client| {
-            client.resume(Request::new(ResumeRequest {})).await
+            client.resume(ResumeRequest {}).await
         });
         read_report(peer, &answer.await?)
-    }
-
-    #[cfg(test)]
-    pub(crate) fn connections(&self) -> usize {
-        self.connections.count()
     }
 
     async fn call<T>(

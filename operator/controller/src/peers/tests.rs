@@ -51,7 +51,7 @@ impl FakePeer {
             state: "online".to_owned(),
             outbox: 3,
             caught_up: true,
-            config_digest: vec![0xab; 32].into(),
+            bundle_digest: vec![0xab; 32].into(),
             certificate_not_after_unix_ms: 5,
             ..v1::PeerReport::default()
         }))
@@ -147,19 +147,22 @@ async fn serve_at(
     (port, serving)
 }
 
+fn first_peer() -> PeerAddress {
+    PeerAddress {
+        pod: "ledger-peers-0".to_owned(),
+        pod_uid: "1".to_owned(),
+        uri: "spiffe://example.org/net/ledger-peers-0".to_owned(),
+        address: IpAddr::V4(Ipv4Addr::LOCALHOST),
+    }
+}
+
 /// Sets up a network, a fake peer in it, and a client for that peer.
 async fn setup(name: &str, behaviour: Behaviour) -> (Peers, CaScope, PeerAddress, Arc<AtomicUsize>) {
     let network = with_authority().await;
     let connections = Arc::new(AtomicUsize::new(0));
     let peer = FakePeer { behaviour, connections: Arc::clone(&connections) };
     let port = serve(&network, name, peer).await;
-    let address = PeerAddress {
-        pod: "ledger-peers-0".to_owned(),
-        pod_uid: "1".to_owned(),
-        uri: "spiffe://example.org/net/ledger-peers-0".to_owned(),
-        address: IpAddr::V4(Ipv4Addr::LOCALHOST),
-    };
-    (Peers::new(network.authorities, port), network.scope, address, connections)
+    (Peers::new(network.authorities, port), network.scope, first_peer(), connections)
 }
 
 #[tokio::test]
@@ -168,12 +171,12 @@ async fn a_peer_is_asked_again_on_the_same_connection() {
     for _ in 0..3 {
         let seen = peers.report(&scope, &address).await.unwrap();
         assert_eq!((seen.outbox, seen.is_caught_up, seen.state.as_str()), (3, true, "online"));
-        assert_eq!((seen.config_digest, seen.store_fault), ("ab".repeat(32), None));
+        assert_eq!((seen.bundle_digest, seen.store_fault), ("ab".repeat(32), None));
     }
     let leaving = [address.uri.clone()];
     let drain = peers.drain(&scope, &address, &leaving, true, Duration::from_millis(20)).await.unwrap();
     assert_eq!((drain.drained, drain.remaining), (true, 21));
-    assert_eq!((connections.load(Ordering::Relaxed), peers.connections()), (1, 1));
+    assert_eq!((connections.load(Ordering::Relaxed), peers.connections.count()), (1, 1));
 }
 
 #[tokio::test]
@@ -181,12 +184,7 @@ async fn a_peer_that_was_replaced_under_its_address_answers_at_once() {
     let network = with_authority().await;
     let peer = || FakePeer { behaviour: Behaviour::Answers, connections: Arc::default() };
     let (port, first) = serve_at(&network, "ledger-peers-0", peer(), 0).await;
-    let address = PeerAddress {
-        pod: "ledger-peers-0".to_owned(),
-        pod_uid: "1".to_owned(),
-        uri: "spiffe://example.org/net/ledger-peers-0".to_owned(),
-        address: IpAddr::V4(Ipv4Addr::LOCALHOST),
-    };
+    let address = first_peer();
     let second = peer();
     let asked = Arc::clone(&second.connections);
     let peers = Peers::new(Arc::clone(&network.authorities), port);
@@ -224,7 +222,7 @@ async fn an_address_without_a_peer_is_unreachable_within_seconds() {
     let started = Stopwatch::start();
     let error = peers.report(&scope, &address).await.unwrap_err();
     assert!(matches!(error, PeerError::Unreachable { .. }), "{error:?}");
-    assert!(started.elapsed_without_load() < Duration::from_secs(5) && peers.connections() == 0);
+    assert!(started.elapsed_without_load() < Duration::from_secs(5) && peers.connections.count() == 0);
 }
 
 #[tokio::test]
@@ -233,18 +231,11 @@ async fn a_peer_with_a_certificate_of_another_authority_is_refused() {
     let ours = with_authority().await;
     let peer = FakePeer { behaviour: Behaviour::Answers, connections: Arc::default() };
     let port = serve(&theirs, "ledger-peers-0", peer).await;
-    let address = PeerAddress {
-        pod: "ledger-peers-0".to_owned(),
-        pod_uid: "1".to_owned(),
-        uri: "spiffe://example.org/net/ledger-peers-0".to_owned(),
-        address: IpAddr::V4(Ipv4Addr::LOCALHOST),
-    };
+    let address = first_peer();
     let peers = Peers::new(ours.authorities, port);
     let error = peers.report(&ours.scope, &address).await.unwrap_err().to_string();
     assert!(error.contains("presents a certificate that is refused"), "{error}");
 }
-
-const URI: &str = "spiffe://acme.example/payments/peers-0";
 
 fn text() -> impl Strategy<Value = String> {
     prop::collection::vec(any::<char>(), 0..2 * TEXT_CHARACTERS_MAX).prop_map(String::from_iter)
@@ -257,14 +248,9 @@ fn fits(text: &str) -> bool {
 proptest! {
     #[test]
     fn any_text_in_a_report_is_made_short_and_printable(texts in prop::array::uniform5(text()), other: bool) {
-        let peer = PeerAddress {
-            pod: "peers-0".to_owned(),
-            pod_uid: "1".to_owned(),
-            uri: URI.to_owned(),
-            address: [192, 0, 2, 7].into(),
-        };
+        let peer = first_peer();
         let [uri, software, state, store_fault, reload_fault] = texts;
-        let uri = if other { uri } else { URI.to_owned() };
+        let uri = if other { uri } else { peer.uri.clone() };
         let report = v1::PeerReport { uri, software, state, store_fault, reload_fault, ..v1::PeerReport::default() };
         match read_report(&peer, &report) {
             Ok(seen) => {

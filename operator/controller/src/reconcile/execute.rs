@@ -10,7 +10,7 @@ use sorcha_operator_kube::{ApiError, ErrorClass, Kind, none_if_status};
 use sorcha_operator_plan::backup::BackupPlan;
 use sorcha_operator_plan::names::{ANNOTATION_APPLICATIONS, ANNOTATION_HANDED_OVER, ANNOTATION_UNUSED};
 use sorcha_operator_plan::observed::{
-    ForeignObject, ForeignOwner, ObjectName, ObservedNetwork, RefusedObject,
+    ForeignObject, ForeignOwner, ObjectName, ObservedDrain, ObservedNetwork, RefusedObject,
 };
 use sorcha_operator_plan::reconcile::{
     self, ApplyReply, Cluster, Comparison, Failure, Memory, Operator, SecretGroup, SecretsReply, StepReply,
@@ -21,15 +21,20 @@ use sorcha_operator_services::error_chain;
 use tracing::{info, warn};
 
 use super::ReconcileError;
-use super::peers::drain_peer;
 use super::registers::declare_registers;
 use super::run::Reconcile;
 use crate::applications::WriteError;
 use crate::apply::Executor;
-use crate::apply::step::{change_claim, confirm_gone, confirm_unused, delete, prune, recreate_set};
+use crate::apply::step::{
+    change_claim, confirm_gone, confirm_unused, delete, prune, recreate_set, try_patch_pod,
+};
 use crate::ca::{CaError, CaScope};
 use crate::observe::{CachedClaim, Network};
 use crate::queue::Next;
+
+/// How long a peer may wait for its drain to finish before it answers; the call blocks the reconcile. The
+/// peer keeps draining afterwards, and the next reconcile asks again.
+const DRAIN_WAIT: Duration = Duration::from_secs(2);
 
 /// Validates the manifest, observes, and reconciles. Returns the longest time to the next reconcile.
 pub(super) async fn run(
@@ -150,23 +155,13 @@ impl Cluster for LiveCluster<'_, '_> {
             }
             Step::RefreshApplications { pod, digest } => {
                 let change = json!({"metadata": {"annotations": {ANNOTATION_APPLICATIONS: digest}}});
-                try_patch_pod(
-                    executor,
-                    pod,
-                    &change,
-                    "changed applications may take a minute to reach this peer",
-                )
-                .await;
+                let consequence = "changed applications may take a minute to reach this peer";
+                try_patch_pod(executor, pod, &change, consequence).await;
             }
             Step::LabelPod { pod, is_peer_ready } => {
                 let change = json!({"metadata": {"labels": {names::LABEL_PEER_READY: is_peer_ready.then_some("true")}}});
-                try_patch_pod(
-                    executor,
-                    pod,
-                    &change,
-                    "its Services may not follow the readiness of this peer",
-                )
-                .await;
+                let consequence = "its Services may not follow the readiness of this peer";
+                try_patch_pod(executor, pod, &change, consequence).await;
             }
             Step::LabelCopy { pod, uid } => {
                 let change = json!({"metadata": {"uid": uid, "labels": {names::LABEL_COPY: "true"}}});
@@ -178,7 +173,13 @@ impl Cluster for LiveCluster<'_, '_> {
                 return Ok(reply);
             }
             Step::Drain { peer, leaving, leave } => {
-                return drain_peer(peers, self.scope, peer, leaving, *leave).await.map(StepReply::Draining);
+                let answer = peers.drain(self.scope, peer, leaving, *leave, DRAIN_WAIT).await?;
+                return Ok(StepReply::Draining(ObservedDrain {
+                    since_unix_ms: Timestamp::now().as_millisecond(),
+                    is_leaving: *leave,
+                    is_drained: answer.drained,
+                    reason: answer.reason,
+                }));
             }
             Step::Resume(peer) => {
                 peers.resume(self.scope, peer).await?;
@@ -273,10 +274,8 @@ impl LiveCluster<'_, '_> {
         plan: &NetworkPlan,
         observed: &mut ObservedNetwork,
     ) -> Result<SecretsReply, ReconcileError> {
-        match self
-            .reconcile
-            .context
-            .applications
+        let applications = &self.reconcile.context.applications;
+        match applications
             .ensure(&mut self.reconcile.state.applications, self.scope, &plan.applications)
             .await
         {
@@ -298,14 +297,8 @@ impl LiveCluster<'_, '_> {
         plan: &NetworkPlan,
         observed: &mut ObservedNetwork,
     ) -> Result<SecretsReply, ReconcileError> {
-        let now = Timestamp::now();
-        match self
-            .reconcile
-            .context
-            .authorities
-            .ensure(self.scope, &plan.authority, &plan.certificates, now)
-            .await
-        {
+        let authorities = &self.reconcile.context.authorities;
+        match authorities.ensure(self.scope, &plan.authority, &plan.certificates, Timestamp::now()).await {
             Ok(written) => {
                 self.reconcile.writes += written.len();
                 for written in written.iter().filter(|written| !written.issued.is_empty()) {
@@ -323,14 +316,6 @@ impl LiveCluster<'_, '_> {
             }
             Err(error) => Err(error.into()),
         }
-    }
-}
-
-/// Patches a pod. A failure is only logged, with its `consequence`.
-async fn try_patch_pod(executor: &Executor<'_>, pod: &str, change: &Value, consequence: &str) {
-    let Executor { objects, key, .. } = executor;
-    if let Err(error) = none_if_status(404, objects.merge(Kind::Pod, &key.namespace, pod, change).await) {
-        warn!(network = %key, pod, "{consequence}: {}", error_chain(&error));
     }
 }
 

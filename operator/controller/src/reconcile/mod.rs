@@ -3,7 +3,6 @@
 
 mod error;
 mod execute;
-mod peers;
 mod registers;
 mod run;
 
@@ -15,6 +14,7 @@ use parking_lot::Mutex;
 use sorcha_crds::{PartnerStatus, ProblemStatus};
 use sorcha_operator_kube::{ErrorClass, Objects};
 use sorcha_operator_plan::ClaimHistory;
+use sorcha_operator_plan::names::PORT_PEER;
 use sorcha_operator_plan::observed::FailureReason;
 use sorcha_operator_plan::reconcile::Memory;
 use sorcha_pki::enrolment::NetworkRef;
@@ -23,8 +23,7 @@ use crate::applications::{ApplicationCache, Applications};
 use crate::backoff::Backoff;
 use crate::backup::{BackupCache, Backups};
 use crate::ca::Authorities;
-use crate::health::WatchStates;
-use crate::observe::{Cache, DeclaredCache, Diagnostics, NodeCache, StartedPeers, VolumeCache};
+use crate::observe::{Diagnostics, VolumeCache, Watches};
 use crate::options::Options;
 use crate::peers::Peers;
 use crate::queue::Next;
@@ -52,24 +51,18 @@ struct NetworkState {
 }
 
 /// What all reconciles share.
-pub(crate) struct Context {
-    pub(crate) client: kube::Client,
-    pub(crate) objects: Objects,
-    pub(crate) cache: Arc<Cache>,
-    pub(crate) nodes: Arc<NodeCache>,
-    /// The declared applications, which take their verdicts from the plans.
-    pub(crate) declared: Arc<DeclaredCache>,
-    pub(crate) started: Arc<StartedPeers>,
-    pub(crate) sources: Arc<WatchStates>,
-    pub(crate) diagnostics: Diagnostics,
-    pub(crate) authorities: Arc<Authorities>,
-    pub(crate) applications: Applications,
-    pub(crate) backups: Backups,
-    pub(crate) peers: Peers,
-    pub(crate) reporter: Reporter,
-    pub(crate) options: Arc<Options>,
+struct Context {
+    objects: Objects,
+    watches: Watches,
+    diagnostics: Diagnostics,
+    authorities: Arc<Authorities>,
+    applications: Applications,
+    backups: Backups,
+    peers: Peers,
+    reporter: Reporter,
+    options: Arc<Options>,
     /// Whether the cluster assigns user and group ids to pods.
-    pub(crate) assigns_ids: bool,
+    assigns_ids: bool,
 }
 
 /// Reconciles networks. The queue calls it at most once at a time for each of them.
@@ -118,17 +111,31 @@ impl NetworkMetrics {
 }
 
 impl Reconciler {
-    pub(crate) fn new(context: Context) -> Self {
+    pub(crate) fn new(watches: &Watches, options: Arc<Options>, identity: &str, assigns_ids: bool) -> Self {
+        let client = || watches.client.clone();
+        let authorities = Arc::new(Authorities::new(client()));
+        let context = Context {
+            objects: Objects::new(client()),
+            watches: watches.clone(),
+            diagnostics: Diagnostics::new(client()),
+            peers: Peers::new(Arc::clone(&authorities), PORT_PEER),
+            backups: Backups::new(client(), Arc::clone(&authorities)),
+            authorities,
+            applications: Applications::new(client(), Arc::clone(&watches.queue)),
+            reporter: Reporter::new(client(), identity),
+            options,
+            assigns_ids,
+        };
         Self { context, states: Mutex::default() }
     }
 
     pub(crate) async fn reconcile(&self, key: &NetworkRef) -> Outcome {
-        let network = self.context.cache.network(key);
+        let network = self.context.watches.cache.network(key);
         let manifest = network.as_ref().and_then(|network| network.manifest().cloned());
         let (Some(network), Some(manifest)) = (network, manifest) else {
             self.states.lock().remove(key);
-            self.context.started.forget(key);
-            self.context.declared.set_verdicts(key, &[]);
+            self.context.watches.started.forget(key);
+            self.context.watches.declared.set_verdicts(key, &[]);
             self.context.authorities.forget(&key.namespace, &key.network);
             return Outcome { next: None, metrics: None, error: None };
         };

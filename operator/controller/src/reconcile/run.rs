@@ -6,16 +6,14 @@ use std::time::Duration;
 use jiff::Timestamp;
 use sorcha_crds::{Delivery, SorchaPeerNetworkStatus};
 use sorcha_operator_kube::StoredManifest;
-use sorcha_operator_plan::applications::ObservedApplications;
-use sorcha_operator_plan::backup::{BackupState, ObservedBackup};
-use sorcha_operator_plan::observed::{ObservedNetwork, RootChange};
+use sorcha_operator_plan::backup::BackupState;
+use sorcha_operator_plan::observed::{ObservedNetwork, ObservedPod, RootChange};
 use sorcha_operator_plan::reconcile::Memory;
 use sorcha_operator_plan::status::{self, Note};
 use sorcha_operator_plan::{Invalid, NetworkPlan, Validated, delivery};
 use sorcha_pki::enrolment::NetworkRef;
 use tracing::warn;
 
-use super::peers::collect_reports;
 use super::{Context, NetworkMetrics, NetworkState, ReconcileError};
 use crate::apply::Executor;
 use crate::ca::CaScope;
@@ -42,13 +40,12 @@ impl<'a> Reconcile<'a> {
     }
 
     pub(super) fn executor(&self) -> Executor<'a> {
-        let Context { objects, cache, .. } = self.context;
-        Executor { objects, cache, key: self.key, uid: self.uid() }
+        let Context { objects, watches, .. } = self.context;
+        Executor { objects, cache: &watches.cache, key: self.key, uid: self.uid() }
     }
 
     pub(super) fn events(&self) -> NetworkEvents<'a> {
-        let Context { reporter, .. } = self.context;
-        NetworkEvents { reporter, key: self.key, uid: self.uid() }
+        NetworkEvents { reporter: &self.context.reporter, key: self.key, uid: self.uid() }
     }
 
     pub(super) async fn observe(
@@ -70,34 +67,30 @@ impl<'a> Reconcile<'a> {
                 .0
                 .and(options.enrolment_server.clone())
                 .unwrap_or_default(),
-            has_pod_monitors: context.sources.has_pod_monitors(),
-            exposure: network.exposure(executor.uid, context.sources.route_support(&self.key.namespace)),
+            has_pod_monitors: context.watches.sources.has_pod_monitors(),
+            exposure: network
+                .exposure(executor.uid, context.watches.sources.route_support(&self.key.namespace)),
             assigns_ids: context.assigns_ids,
             architectures: options.peer_architectures(),
             metrics_namespaces: options.peer_metrics_namespaces(),
             pools: network.pools(executor.uid),
             claims: network.claims(),
-            nodes: context.nodes.nodes(),
+            nodes: context.watches.nodes.nodes(),
             authority: context.authorities.observe(scope, &network.secrets(), Timestamp::now()).await?,
-            pending_root: String::new(),
             foreign: executor.still_foreign(&memory.foreign).await?,
             owned: network.owned(executor.uid),
-            refused: Vec::new(),
-            failure: context.sources.forbidden(),
-            is_interrupted: false,
+            failure: context.watches.sources.forbidden(),
             lost_fields: self.manifest.lost_fields.clone(),
-            registers: None,
-            applications: ObservedApplications::default(),
-            declared: context.declared.observe(self.key),
-            backup: ObservedBackup::default(),
+            declared: context.watches.declared.observe(self.key),
+            ..ObservedNetwork::default()
         };
         self.observe_applications(network, validated, &mut observed).await?;
-        self.state.claims.update(&mut observed, context.started.take(self.key));
+        self.state.claims.update(&mut observed, context.watches.started.take(self.key));
         memory.complete(&mut observed, self.manifest.object.metadata.generation);
         context.diagnostics.complete(&mut observed, validated).await;
-        Box::pin(self.state.volumes.complete(&context.client, &mut observed)).await;
+        Box::pin(self.state.volumes.complete(&context.watches.client, &mut observed)).await;
         Box::pin(context.diagnostics.read_gateways(&mut observed, validated, &options.namespaces())).await;
-        collect_reports(&context.peers, scope, &mut observed).await;
+        context.peers.collect_reports(scope, &mut observed).await;
         let Context { backups, diagnostics, .. } = context;
         Box::pin(backups.observe(&mut self.state.backup, &executor, diagnostics, validated, &mut observed))
             .await;
@@ -149,7 +142,7 @@ impl<'a> Reconcile<'a> {
         plan: &NetworkPlan,
         observed: &ObservedNetwork,
     ) -> Result<(), ReconcileError> {
-        self.context.declared.set_verdicts(self.key, &plan.verdicts);
+        self.context.watches.declared.set_verdicts(self.key, &plan.verdicts);
         let status = status::status(network, plan, observed, self.previous_status());
         self.metrics = Some(metrics(network, observed, &status));
         self.write_status(&status).await
@@ -202,10 +195,9 @@ fn metrics(
     observed: &ObservedNetwork,
     status: &SorchaPeerNetworkStatus,
 ) -> NetworkMetrics {
-    let pods = observed.pools.values().flat_map(|pool| pool.pods.values());
     let root = observed.authority.root.usable();
     // The certificates of peers that enrol themselves are in no Secret, but in their reports.
-    let reports = pods.clone().filter_map(|pod| pod.peer.as_ref()?.as_ref().ok());
+    let reports = observed.pods().filter_map(ObservedPod::report);
     let reported = reports.map(|report| report.certificate_not_after_unix_ms);
     let reported = reported.filter(|_| delivery::of(network, observed) == Delivery::Enrol);
     let issued = observed.authority.certificates.values().map(|certificate| certificate.not_after_unix_ms);
@@ -213,7 +205,7 @@ fn metrics(
     NetworkMetrics {
         backup_completed_unix_ms: backup.as_ref().and_then(BackupState::completed_unix_ms),
         wanted: network.peers(),
-        ready: pods.filter(|pod| pod.is_ready).count() as u32,
+        ready: observed.pods().filter(|pod| pod.is_ready).count() as u32,
         certificate_end_unix_ms: issued.chain(reported).min(),
         authority_end_unix_ms: root.map(|it| it.not_after_unix_ms),
         is_authority_changing: root.is_some_and(|it| it.change != RootChange::None),

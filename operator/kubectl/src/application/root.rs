@@ -35,7 +35,7 @@ pub(super) async fn replace(
     verb: &RootVerb,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    let secrets: Api<Secret> = Api::namespaced(cluster.client.clone(), &cluster.namespace);
+    let secrets: Api<Secret> = cluster.api();
     let name = names::application_root_secret(network);
     let secret = cluster.call("reading the root for applications", secrets.get_opt(&name)).await?;
     let mut secret = secret.ok_or_else(|| {

@@ -3,7 +3,7 @@
 //! token.
 
 use clap::Args;
-use k8s_openapi::api::core::v1::{ConfigMap, Service, ServiceAccount};
+use k8s_openapi::api::core::v1::{Service, ServiceAccount};
 use kube::api::ListParams;
 use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
@@ -131,10 +131,8 @@ fn patch(account: &str, container: &str, api: &str, roots: &str, audience: &str)
 
 /// The roots that applications must trust, as PEM.
 pub(super) async fn read_roots(cluster: &Cluster, network: &str) -> Result<String, Failure> {
-    let maps: Api<ConfigMap> = Api::namespaced(cluster.client.clone(), &cluster.namespace);
     let name = names::application_trust(network);
-    let held = cluster.call("reading the root for applications", maps.get_opt(&name)).await?;
-    held.and_then(|map| map.data?.remove(FILE_ROOTS)).ok_or_else(|| {
+    cluster.read_config_map("reading the root for applications", &name).await?.remove(FILE_ROOTS).ok_or_else(|| {
         Failure::Unreachable(format!(
             "the operator has not published the root for applications in ConfigMap {name} yet: try again, or see `{PROGRAM} status {network}`"
         ))
@@ -160,7 +158,7 @@ async fn outside_address(
     }
     let mut port = i32::from(PORT_APPLICATIONS);
     if exposed.service_type == ServiceType::NodePort {
-        let services: Api<Service> = Api::namespaced(cluster.client.clone(), &cluster.namespace);
+        let services: Api<Service> = cluster.api();
         let name = names::application_service(network, pool);
         let service = cluster.call("reading the Service for applications", services.get(&name)).await?;
         port = service.spec.and_then(|spec| spec.ports?.first()?.node_port).ok_or_else(|| {

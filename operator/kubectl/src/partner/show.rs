@@ -2,8 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use k8s_openapi::api::core::v1::ConfigMap;
-use kube::{Api, ResourceExt as _};
+use kube::ResourceExt as _;
 use sorcha_cli::{Console, Failure, Format};
 use sorcha_client::client::TIMEOUT_DEFAULT;
 use sorcha_crds::{Partner, PartnerFile, SorchaPeerNetwork};
@@ -67,10 +66,8 @@ pub(super) async fn read_own_roots(
     cluster: &Cluster,
     network: &SorchaPeerNetwork,
 ) -> Result<Partner, Failure> {
-    let maps: Api<ConfigMap> = Api::namespaced(cluster.client.clone(), &cluster.namespace);
     let name = names::trust_bundle(&network.name_any());
-    let map = cluster.call("reading the trusted roots", maps.get_opt(&name)).await?;
-    let data = map.and_then(|map| map.data).unwrap_or_default();
+    let data = cluster.read_config_map("reading the trusted roots", &name).await?;
     let trust_domain = network.spec.tls.trust_domain.clone();
     let own_roots = |key: &str| -> Result<Vec<String>, Failure> {
         let Some(pem) = data.get(key).filter(|pem| !pem.is_empty()) else { return Ok(Vec::new()) };

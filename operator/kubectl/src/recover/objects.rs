@@ -8,6 +8,7 @@ use kube::core::{ApiResource, DynamicObject, GroupVersionKind};
 use serde_json::{Value, json};
 use sorcha_cli::{Failure, progress};
 use sorcha_operator_kube::Kind;
+pub(super) use sorcha_operator_kube::name_of;
 
 use crate::MANAGER;
 use crate::cluster::Cluster;
@@ -27,7 +28,7 @@ pub(super) struct Collection<'a> {
 
 impl<'a> Collection<'a> {
     pub(super) fn of(cluster: &'a Cluster, kind: Kind) -> Self {
-        let api = Api::namespaced_with(cluster.client.clone(), &cluster.namespace, &kind.resource());
+        let api = kind.api(cluster.client.clone(), Some(&cluster.namespace));
         Self { cluster, api, kind: kind.name() }
     }
 
@@ -118,10 +119,6 @@ impl Deadline {
         progress::shown(obstacle, tokio::time::sleep(POLL_INTERVAL)).await;
         Ok(())
     }
-}
-
-pub(super) fn name_of(object: &Value) -> &str {
-    object["metadata"]["name"].as_str().unwrap_or_default()
 }
 
 pub(super) fn uid_of(object: &Value) -> &str {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use futures::stream::{self, StreamExt as _};
 use sorcha_cli::{Failure, text};
 use sorcha_client::{Client, PeerConnector as _};
-use sorcha_operator_plan::{Validated, names};
+use sorcha_operator_plan::Validated;
 use sorcha_proto::v1;
 
 use crate::cluster::{CALLS_MAX, Cluster};
@@ -32,10 +32,7 @@ pub(super) struct Signers {
 
 /// The answer of every peer that the manifest asks for. An error names its peer.
 pub(super) async fn ask_peers(cluster: &Cluster, network: &Validated) -> Vec<Result<PeerSnapshot, String>> {
-    let peers = network.pools.iter().flat_map(|pool| {
-        (0..pool.peers()).map(move |ordinal| names::peer(&network.name, &pool.name, ordinal))
-    });
-    let answers = stream::iter(peers).map(|peer| async move {
+    let answers = stream::iter(network.wanted_names()).map(|peer| async move {
         Box::pin(ask_peer(cluster, &peer)).await.map_err(|error| format!("{peer} does not answer ({error})"))
     });
     answers.buffered(CALLS_MAX).collect().await

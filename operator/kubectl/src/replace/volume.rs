@@ -30,7 +30,7 @@ impl<'a> VolumeReplacement<'a> {
         network: &'a str,
         peer: &'a str,
     ) -> Result<Self, Failure> {
-        let claims = Api::namespaced(cluster.client.clone(), &cluster.namespace);
+        let claims = cluster.api();
         let mut replacement = Self { cluster, network, peer, claims, old_claim: None };
         replacement.old_claim = replacement.read_claim().await?;
         Ok(replacement)

@@ -33,7 +33,7 @@ pub fn check_processes(
     let listening: BTreeSet<String> =
         plan.peers.iter().map(|peer| format!("127.0.0.1:{}", peer.ports.peer)).collect();
     for (member, peer) in wanted.into_iter().zip(&plan.peers) {
-        let mut problems = own_problems(peer, member, plan, machine);
+        let mut problems = own_problems(peer, member, network, machine);
         problems.extend(bootstrap_problems(peer, &listening, network));
         found.extend(problems.into_iter().map(|message| Inconsistency::new(&peer.name, message)));
     }
@@ -57,7 +57,7 @@ fn once<'a, T: Ord + std::fmt::Debug>(
 fn own_problems(
     peer: &PeerProcess,
     (pool, ordinal): (&str, u32),
-    plan: &ProcessPlan,
+    network: &Validated,
     machine: &ObservedMachine,
 ) -> Vec<String> {
     let PeerProcess { name, uri, directory, ports, config, .. } = peer;
@@ -71,7 +71,7 @@ fn own_problems(
     }
     let taken = ports.all().into_iter().filter(|port| machine.ports_taken.contains(port));
     problems.extend(taken.map(|port| format!("another program uses its port {port}.")));
-    if *uri != format!("spiffe://{}/{}/{name}", plan.trust_domain, plan.network_id) {
+    if *uri != format!("spiffe://{}/{}/{name}", network.spec.tls.trust_domain, network.network_id) {
         problems.push(format!("its identity {uri} is not made of trust domain, network id and name."));
     }
     if !directory.starts_with(&machine.state_directory) {
@@ -79,8 +79,8 @@ fn own_problems(
     }
     for (key, wanted) in [
         ("name", name.clone()),
-        ("networkId", plan.network_id.clone()),
-        ("trustDomain", plan.trust_domain.clone()),
+        ("networkId", network.network_id.clone()),
+        ("trustDomain", network.spec.tls.trust_domain.clone()),
         ("listen.peer", format!("127.0.0.1:{}", ports.peer)),
         ("listen.api", format!("127.0.0.1:{}", ports.api)),
         ("listen.admin", format!("127.0.0.1:{}", ports.admin)),

@@ -8,13 +8,12 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::decisions::backup_source;
-use crate::decisions::certificates::renewal_unix_ms;
 use crate::kubernetes::{self, Objects};
 use crate::model::backup::BackupRoot;
 use crate::model::backup_state::BackupState;
 use crate::model::members::Members;
 use crate::model::network::Validated;
-use crate::model::observed::{ObservedCertificate, ObservedNetwork, SigningRoot};
+use crate::model::observed::{ObservedNetwork, SigningRoot};
 use crate::{denied, names, sha256};
 
 /// Time to the next reconcile, because no watch reports on a backup: while the writer starts or restores,
@@ -55,8 +54,7 @@ pub(crate) fn decide(
     members: &Members<'_>,
     objects: &Objects,
 ) -> (BackupPlan, Option<Duration>) {
-    let secret = names::backup_secret(&network.name);
-    let has_secret = observed.owned.iter().any(|object| object.kind == "Secret" && object.name == secret);
+    let has_secret = observed.owns("Secret", &names::backup_secret(&network.name));
     let may_change = network.applies_changes();
     let Some(state) = BackupState::of(network, observed) else {
         return (BackupPlan { remove: has_secret && may_change, ..BackupPlan::default() }, None);
@@ -89,15 +87,11 @@ fn order_certificate(
 ) -> Option<CertificateOrder> {
     let uri = sorcha_registers::backup_uri(&network.spec.tls.trust_domain, &network.network_id);
     let now = observed.now_unix_ms;
-    let valid_from = denied::revoked_before(network, &uri).filter(|from| *from <= now);
-    let is_current = observed.backup.certificate.as_ref().is_some_and(|it| {
-        let not_before_unix_ms = it.not_before_unix_ms;
-        let not_after_unix_ms = it.not_after_unix_ms;
-        let renewal =
-            renewal_unix_ms(&ObservedCertificate { not_before_unix_ms, not_after_unix_ms, is_usable: true });
-        // Certificate times have a precision of one second.
-        let is_revoked = valid_from.is_some_and(|from| not_before_unix_ms < from - from.rem_euclid(1000));
-        it.bundle == root.bundle && now < renewal && !is_revoked
+    let valid_from = denied::valid_from(network, &uri, now);
+    // Certificate times have a precision of one second.
+    let whole_second = valid_from.map(|from| from - from.rem_euclid(1000));
+    let is_current = observed.backup.certificate.as_ref().is_some_and(|writer| {
+        writer.bundle == root.bundle && !writer.certificate.needs_replacing(whole_second, now)
     });
     (!is_current).then_some(CertificateOrder { uri, valid_from })
 }

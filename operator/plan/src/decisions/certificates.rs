@@ -12,14 +12,10 @@ use crate::decisions::Decision;
 use crate::model::delivery;
 use crate::model::finding::{Finding, NextStep};
 use crate::model::network::{Validated, pool_path};
-use crate::model::observed::{ObservedCertificate, ObservedNetwork, RootSecret};
+use crate::model::observed::{ObservedNetwork, RootSecret};
 use crate::model::reason::Reason;
 use crate::model::step::{AuthorityPlan, CertificatePlan};
 use crate::{denied, names};
-
-/// A certificate is renewed once less than a third of its life is left: the last 10 of 30 days
-/// (docs/operating/certificates.md).
-const RENEWED_AT_SHARE: i64 = 3;
 
 /// The next step while the issuer in `spec.tls.issuer` has not signed a root certificate.
 pub(super) fn inspect_issuer() -> NextStep {
@@ -67,7 +63,7 @@ pub(crate) fn decide(
     let delivery = delivery::of(network, observed);
     let trust_bundle = names::trust_bundle(&network.name);
     let was_there =
-        !known.is_empty() || delivery == Delivery::Enrol && observed.has_config_map(&trust_bundle);
+        !known.is_empty() || delivery == Delivery::Enrol && observed.owns("ConfigMap", &trust_bundle);
     let lost = observed.authority.root == RootSecret::Absent && was_there;
     let problem = match &observed.authority.root {
         RootSecret::Absent if lost => {
@@ -125,7 +121,7 @@ pub(crate) fn decide(
                     spec.tls.delivery to secret.";
         decision.report(Finding::of_certificates(Reason::EnrolmentOff, facts, step));
     }
-    let renewals = known.values().map(|it| renewal_unix_ms(it).saturating_sub(observed.now_unix_ms));
+    let renewals = known.values().map(|it| it.renewal_unix_ms().saturating_sub(observed.now_unix_ms));
     let next = renewals.filter(|ms| *ms > 0).min().and_then(|ms| u64::try_from(ms).ok());
     decision.requeue_after = next.map(Duration::from_millis);
     (authority, certificates, decision)
@@ -167,22 +163,13 @@ fn plan_secret(network: &Validated, observed: &ObservedNetwork, pool: &str, want
     };
     for ordinal in 0..wanted.max(running) {
         let peer = names::peer(&network.name, pool, ordinal);
-        let valid_from = denied::revoked_before(network, &peer).filter(|from| *from <= now);
-        let is_outdated = |it: &ObservedCertificate| {
-            let is_revoked = valid_from.is_some_and(|from| it.not_before_unix_ms < from);
-            !it.is_usable || now >= renewal_unix_ms(it) || is_revoked
-        };
-        if observed.authority.certificates.get(&peer).is_none_or(is_outdated) {
+        let valid_from = denied::valid_from(network, &peer, now);
+        let certificate = observed.authority.certificates.get(&peer);
+        if certificate.is_none_or(|certificate| certificate.needs_replacing(valid_from, now)) {
             plan.issue.push(peer.clone());
         }
         plan.valid_from.extend(valid_from.map(|from| (peer.clone(), from)));
         plan.peers.push((peer.clone(), network.peer_uri(&peer)));
     }
     plan
-}
-
-/// When a certificate is due for renewal, in milliseconds since the Unix epoch.
-pub(super) fn renewal_unix_ms(certificate: &ObservedCertificate) -> i64 {
-    let life = certificate.not_after_unix_ms.saturating_sub(certificate.not_before_unix_ms);
-    certificate.not_after_unix_ms.saturating_sub(life / RENEWED_AT_SHARE)
 }

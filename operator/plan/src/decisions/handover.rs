@@ -115,7 +115,7 @@ fn is_abandoned(network: &Validated, observed: &ObservedNetwork, claim: &Observe
     claim.may_hold_unique_data()
         && network.pool(&claim.pool).is_none()
         && !observed.pools.contains_key(&claim.pool)
-        && observed.has_config_map(&names::pool(&network.name, &claim.pool))
+        && observed.owns("ConfigMap", &names::pool(&network.name, &claim.pool))
 }
 
 /// Whether the ConfigMap of this name is kept because of abandoned volumes.

@@ -35,7 +35,7 @@ pub(crate) fn decide(
 
     let name = &network.name;
     match rotation::assess(network, authority, &peers, awaits_registers, observed.now_unix_ms) {
-        RotationState::Idle if observed.now_unix_ms < rotation::last_third_unix_ms(authority) => (None, None),
+        RotationState::Idle if observed.now_unix_ms < authority.renewal_unix_ms() => (None, None),
         RotationState::Idle => {
             let facts = "The certificate authority, which the operator has not created, is in the last third of its life.";
             let finding = Finding::degraded(

@@ -117,8 +117,7 @@ pub(crate) fn deployment(
 /// The writer gets a new image only once a peer is ready with it, so that a mistyped image does not end the
 /// backup.
 fn choose_image<'a>(state: &BackupState<'a>, planned: Option<&'a str>) -> Option<&'a str> {
-    let pods = state.observed.pools.values().flat_map(|pool| pool.pods.values());
-    let ready = state.pod.into_iter().chain(pods).filter(|pod| pod.is_ready);
+    let ready = state.pod.into_iter().chain(state.observed.pods()).filter(|pod| pod.is_ready);
     let proven: Vec<&str> = ready.filter_map(|pod| pod.image.as_deref()).collect();
     planned.filter(|image| proven.contains(image)).or(proven.first().copied()).or(planned)
 }

@@ -72,10 +72,10 @@ pub(super) fn peers_with_own(
     pool: &Pool,
 ) -> Vec<(u32, String)> {
     let current = observed.pools.get(&pool.name).map_or(0, |pool| pool.replicas);
-    let exists = |name: &str| observed.owned.iter().any(|it| it.kind == kind && it.name == name);
+
     (0..pool.peers().max(current))
         .map(|ordinal| (ordinal, names::peer(&network.name, &pool.name, ordinal)))
-        .filter(|(ordinal, name)| *ordinal < pool.peers() || exists(name))
+        .filter(|(ordinal, name)| *ordinal < pool.peers() || observed.owns(kind, name))
         .collect()
 }
 

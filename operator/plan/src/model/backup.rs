@@ -6,6 +6,7 @@ use sorcha_crds::Backup;
 use sorcha_text::parse_fingerprint;
 
 use crate::model::backup_source::{SourcePeer, SourceRecord};
+use crate::model::certificate::ObservedCertificate;
 use crate::model::network::Validated;
 
 /// Mount path of the claim in `spec.backup.claimName`.
@@ -97,8 +98,7 @@ pub struct ObservedBackup {
 /// The content of the writer's Secret.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WriterCertificate {
-    pub not_before_unix_ms: i64,
-    pub not_after_unix_ms: i64,
+    pub certificate: ObservedCertificate,
     /// `ca.crt`, whose first root has signed it.
     pub bundle: String,
 }

@@ -22,10 +22,8 @@ pub(crate) struct SourcePeer<'a> {
 impl<'a> SourcePeer<'a> {
     /// `None` if the name belongs to none of the manifest's pools.
     pub(crate) fn named(network: &'a Validated, name: &str) -> Option<Self> {
-        network.pools.iter().find_map(|pool| {
-            let ordinal = names::ordinal(name, &names::pool(&network.name, &pool.name))?;
-            Some(Self::new(network, pool, ordinal)).filter(|peer| peer.name == name)
-        })
+        let (pool, ordinal) = network.find_pool_of(name)?;
+        Some(Self::new(network, pool, ordinal)).filter(|peer| peer.name == name)
     }
 
     /// The first peer of the first pool that has peers. A pool with its own `privateAge` comes last.

@@ -39,7 +39,7 @@ impl<'a> BackupState<'a> {
             .filter(|it| !wanted.is_restore_only() && it.can_replace(preferred, network))
             .unwrap_or_else(|| preferred.clone());
         let pod = observed.pools.get(&peer.pool.name).and_then(|pool| pool.pods.get(&peer.ordinal));
-        let source = pod.and_then(|pod| pod.peer.as_ref()?.as_ref().ok());
+        let source = pod.and_then(ObservedPod::report);
         let report =
             source.and_then(|it| it.backup.as_deref()).filter(|it| it.location == wanted.location.address);
         Some(Self { network, observed, wanted, peer, pod, source, report })

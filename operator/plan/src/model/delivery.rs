@@ -21,8 +21,7 @@ pub fn of(network: &Validated, observed: &ObservedNetwork) -> Delivery {
         })
     };
     let of_newest_pod = || {
-        let pods = observed.pools.values().flat_map(|pool| pool.pods.values());
-        pods.filter(|pod| pod.delivery.is_some()).max_by_key(|pod| pod.created_unix_ms)?.delivery
+        observed.pods().filter(|pod| pod.delivery.is_some()).max_by_key(|pod| pod.created_unix_ms)?.delivery
     };
     // The pools' Secrets hold certificates only if delivery is by Secret.
     let has_secrets = !observed.authority.certificates.is_empty();

@@ -79,7 +79,7 @@ fn set_size(observed: &ObservedNetwork, pool: &str) -> u32 {
 
 /// Whether the peer in a pod answers, and accepts transactions.
 fn accepts(pod: &ObservedPod) -> bool {
-    let report = pod.peer.as_ref().and_then(|answer| answer.as_ref().ok());
+    let report = pod.report();
     !pod.is_terminating && report.is_some_and(|report| report.state != PeerState::Draining)
 }
 
@@ -235,7 +235,7 @@ impl<'a> Member<'a> {
 
     /// Its own report, if it answers.
     pub(crate) fn report(&self) -> Option<&'a ObservedPeer> {
-        self.pod.and_then(|pod| pod.peer.as_ref()).and_then(|answer| answer.as_ref().ok())
+        self.pod?.report()
     }
 
     /// The host that its volume is tied to; `None` if the volume can move, or if that is unknown.

@@ -4,6 +4,7 @@ pub(crate) mod applications;
 pub(crate) mod backup;
 pub(crate) mod backup_source;
 pub(crate) mod backup_state;
+mod certificate;
 pub(crate) mod claim_history;
 pub(crate) mod common_metadata;
 pub(crate) mod copies;

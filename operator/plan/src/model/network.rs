@@ -99,12 +99,16 @@ impl Validated {
         self.pools.iter().find(|pool| pool.name == name)
     }
 
+    /// The pool and the ordinal in a peer's name; `None` for a peer that belongs to no pool.
+    pub fn find_pool_of(&self, peer: &str) -> Option<(&Pool, u32)> {
+        self.pools
+            .iter()
+            .find_map(|pool| Some((pool, names::ordinal(peer, &names::pool(&self.name, &pool.name))?)))
+    }
+
     /// Whether this is the name of a peer of one of the pools, with an ordinal beyond the pool's replicas.
     pub fn is_scaled_away(&self, peer: &str) -> bool {
-        self.pools.iter().any(|pool| {
-            names::ordinal(peer, &names::pool(&self.name, &pool.name))
-                .is_some_and(|ordinal| ordinal >= pool.peers())
-        })
+        self.find_pool_of(peer).is_some_and(|(pool, ordinal)| ordinal >= pool.peers())
     }
 
     pub(crate) fn peer_uri(&self, peer: &str) -> String {
@@ -166,6 +170,11 @@ impl Validated {
     /// Number of wanted peers, in all pools.
     pub fn peers(&self) -> u32 {
         self.pools.iter().map(Pool::peers).sum()
+    }
+
+    /// The name of every peer that the manifest asks for, in its order.
+    pub fn wanted_names(&self) -> impl Iterator<Item = String> {
+        self.wanted_peers().map(|(pool, ordinal)| names::peer(&self.name, pool, ordinal))
     }
 
     /// Pool and ordinal of every peer that the manifest asks for, in its order.

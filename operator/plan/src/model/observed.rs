@@ -13,6 +13,8 @@ use sorcha_crds::Delivery;
 
 use crate::model::applications::ObservedApplications;
 use crate::model::backup::{ObservedBackup, WriterReport};
+pub use crate::model::certificate::ObservedCertificate;
+use crate::model::certificate::last_third_unix_ms;
 use crate::model::declared::ObservedDeclarations;
 use crate::model::exposure::{ObservedExposure, RouteSupport};
 use crate::model::network::Validated;
@@ -118,8 +120,13 @@ impl ObservedNetwork {
         known.chain(removed.map(|name| (name.as_str(), 0)))
     }
 
-    pub(crate) fn has_config_map(&self, name: &str) -> bool {
-        self.owned.iter().any(|object| object.kind == "ConfigMap" && object.name == name)
+    /// The pods of all pools.
+    pub fn pods(&self) -> impl Iterator<Item = &ObservedPod> {
+        self.pools.values().flat_map(|pool| pool.pods.values())
+    }
+
+    pub(crate) fn owns(&self, kind: &str, name: &str) -> bool {
+        self.owned.iter().any(|object| object.kind == kind && object.name == name)
     }
 }
 
@@ -248,6 +255,11 @@ pub struct FaultyContainer {
 }
 
 impl ObservedPod {
+    /// The peer's own report, if it has answered.
+    pub fn report(&self) -> Option<&ObservedPeer> {
+        self.peer.as_ref()?.as_ref().ok()
+    }
+
     /// The application, if it alone keeps the pod from being ready.
     pub fn unready_application(&self) -> Option<&ObservedApplication> {
         self.application
@@ -291,8 +303,7 @@ pub struct ObservedPeer {
     /// It has no backlog to fetch from its neighbours. Before version 0.5, only open registers count.
     pub is_caught_up: bool,
     pub store_fault: Option<String>,
-    /// SHA-256 of the configuration file in use, hex.
-    pub config_digest: String,
+
     /// SHA-256 of the trust bundle in use, hex.
     pub bundle_digest: String,
     /// SHA-256 of its file `denied`, hex.
@@ -450,6 +461,11 @@ pub struct SigningRoot {
 }
 
 impl SigningRoot {
+    /// When less than a third of its life is left. A root that the operator has created is rotated then.
+    pub(crate) fn renewal_unix_ms(&self) -> i64 {
+        last_third_unix_ms(self.not_before_unix_ms, self.not_after_unix_ms)
+    }
+
     /// The content of the peers' `ca.crt`, with these roots of other organisations (PEM).
     pub fn trusted_with(&self, federated: &str) -> String {
         self.bundle.clone() + federated
@@ -480,13 +496,4 @@ pub enum RootChange {
         /// SHA-256 of the previous root (DER), hex.
         root: String,
     },
-}
-
-/// One certificate in a Secret.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ObservedCertificate {
-    pub not_before_unix_ms: i64,
-    pub not_after_unix_ms: i64,
-    /// Its identity, root and key are the right ones for the peer.
-    pub is_usable: bool,
 }

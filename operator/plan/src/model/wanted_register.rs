@@ -7,7 +7,6 @@ use sorcha_crds::{Problem, Register};
 use sorcha_registers::{PeerPattern, RETENTION_AGE_MS_MIN, full_name, trust_domain_of};
 
 use crate::model::network::{Validated, pool_path};
-use crate::names;
 
 /// Longest retention of a register: 36,500 days, as the field's description says.
 const RETENTION_AGE_MS_MAX: u64 = 36_500 * 24 * 60 * 60 * 1000;
@@ -69,8 +68,7 @@ fn read(network: &Validated, given: &Register, wrong: &mut impl FnMut(&str, Stri
 /// A refusal for each member or writer that no peer can be, or that is only the end of a planned peer's name.
 /// `--peer` accepts such an end, and a register does not.
 pub(crate) fn find_mistaken_names(network: &Validated) -> Vec<Problem> {
-    let planned: Vec<String> =
-        network.wanted_peers().map(|(pool, ordinal)| names::peer(&network.name, pool, ordinal)).collect();
+    let planned: Vec<String> = network.wanted_names().collect();
     let describe_mistake = |entry: &str| {
         let given = entry.trim().to_ascii_lowercase();
         let name = given.rsplit('/').next()?;
@@ -106,8 +104,7 @@ pub(crate) fn problems(network: &Validated) -> Vec<Problem> {
     }
     let domain = &network.spec.tls.trust_domain;
     let own_name = &network.name;
-    let peers = network.wanted_peers().map(|(pool, ordinal)| names::peer(own_name, pool, ordinal));
-    let planned: Vec<String> = peers.map(|peer| network.peer_uri(&peer)).collect();
+    let planned: Vec<String> = network.wanted_names().map(|peer| network.peer_uri(&peer)).collect();
     let mut seen = BTreeSet::new();
     for (index, given) in network.spec.registers.iter().enumerate() {
         let mut wrong = |field: &str, message: String| {

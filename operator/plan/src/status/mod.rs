@@ -118,7 +118,8 @@ pub fn status(
         ready_replicas: default.ready_replicas,
         peers: pools.iter().map(|pool| pool.replicas).sum(),
         peers_ready: pools.iter().map(|pool| pool.ready_replicas).sum(),
-        selector: Some(names::selector_text(&network.name)),
+        // `spec.replicas` counts only the default pool.
+        selector: Some(names::selector_text(&names::pool_selector(&network.name, names::POOL))),
         pools,
         addresses: exposure::addresses(network, observed),
         partners,

@@ -47,7 +47,7 @@ fn check_spoilt_objects(spoil: impl FnOnce(&mut NetworkPlan), message: &str) {
 }
 
 #[test]
-fn spoilt_processes_are_seen() {
+fn the_checker_rejects_inconsistent_process_plans() {
     check_spoilt_processes(|plan| plan.peers.truncate(4), "4 peers are planned and 5 wanted");
     check_spoilt_processes(
         |plan| plan.peers[1].ports.api = plan.peers[0].ports.api,
@@ -68,7 +68,7 @@ fn spoilt_processes_are_seen() {
 }
 
 #[test]
-fn spoilt_objects_are_seen() {
+fn the_checker_rejects_inconsistent_objects() {
     check_spoilt_objects(
         |plan| of_pool(plan, "ConfigMap")["metadata"]["namespace"] = "other".into(),
         "in another namespace",

@@ -16,6 +16,11 @@ fn machine() -> ObservedMachine {
     ObservedMachine { state_directory: PathBuf::from("/state/quickstart"), ..ObservedMachine::default() }
 }
 
+fn plan_everything() -> ProcessPlan {
+    let network = validate(&load(EVERYTHING).expect("the example is right")).expect("the example is right");
+    plan_processes(&network, &machine()).expect("ports are free")
+}
+
 fn ports(first: u16) -> Ports {
     Ports { peer: first, api: first + 1, admin: first + 2 }
 }
@@ -84,9 +89,7 @@ fn a_peer_that_still_hands_over_is_planned_as_leaving_unless_it_is_wanted_again(
 
 #[test]
 fn peers_begin_with_the_first_three_and_the_manifests_own() {
-    let manifest = load(EVERYTHING).expect("the example is right");
-    let network = validate(&manifest).expect("the example is right");
-    let plan = plan_processes(&network, &machine()).expect("ports are free");
+    let plan = plan_everything();
     let pools: Vec<&str> = plan.peers.iter().map(|peer| peer.pool.as_str()).collect();
     assert_eq!(pools, [vec!["peers"; 7], vec!["large"; 2]].concat());
     let large = plan.peers[8].config.texts("bootstrap.addresses");
@@ -110,17 +113,13 @@ fn peers_begin_with_the_first_three_and_the_manifests_own() {
 
 #[test]
 fn the_configuration_file_has_every_setting_of_the_manifest() {
-    let manifest = load(EVERYTHING).expect("the example is right");
-    let network = validate(&manifest).expect("the example is right");
-    let plan = plan_processes(&network, &machine()).expect("ports are free");
+    let plan = plan_everything();
     insta::assert_snapshot!(plan.peers[0].config.to_yaml());
 }
 
 #[test]
 fn a_pool_overrides_how_long_its_peers_keep_private_registers() {
-    let manifest = load(EVERYTHING).expect("the example is right");
-    let network = validate(&manifest).expect("the example is right");
-    let plan = plan_processes(&network, &machine()).expect("ports are free");
+    let plan = plan_everything();
     let age = |index: usize| {
         plan.peers[index].config.get("retention.privateAge").and_then(serde_json::Value::as_str)
     };

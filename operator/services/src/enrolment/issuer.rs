@@ -21,7 +21,6 @@ use tokio::time::Instant;
 use tonic::Status;
 use tracing::{info, warn};
 
-use super::join_token::pool_of;
 use super::rate_limit::RateLimiter;
 use super::{IdentitySource, Refusal};
 use crate::Signer;
@@ -150,7 +149,8 @@ impl CertificateIssuer {
         if !is_kept {
             check_planned(&network, uri.peer())?;
         }
-        let host = pool_of(&network, uri.peer())
+        let host = network
+            .find_pool_of(uri.peer())
             .map(|(pool, _)| names::host(uri.peer(), &network.name, &pool.name, &caller.place.namespace));
         let mut issue = IssueRequest {
             optional_dns_names: host.into_iter().collect(),
@@ -208,8 +208,7 @@ fn revocations(network: &Validated, beside: &SpiffeId) -> Denied {
 
 /// Refuses the names of the operator and of its backup, and ordinals beyond the pool's replicas.
 fn check_planned(network: &Validated, peer: &str) -> Result<(), Refusal> {
-    let wanted = pool_of(network, peer).is_none_or(|(pool, ordinal)| ordinal < pool.peers());
-    if [OPERATOR, BACKUP].contains(&peer) || !wanted {
+    if [OPERATOR, BACKUP].contains(&peer) || network.is_scaled_away(peer) {
         Err(Refusal::NotWanted(peer.to_owned()))
     } else {
         Ok(())

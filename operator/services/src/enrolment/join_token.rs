@@ -9,8 +9,7 @@ use rand::RngExt as _;
 use sha2::{Digest as _, Sha256};
 use sorcha_cli::Failure;
 use sorcha_cli::confirm::Effect;
-use sorcha_crds::Pool;
-use sorcha_operator_plan::{Validated, names};
+use sorcha_operator_plan::Validated;
 use sorcha_pki::SpiffeId;
 use sorcha_pki::enrolment::{BACKUP, JoinToken, NetworkRef, OPERATOR};
 
@@ -27,7 +26,7 @@ pub fn new_join_token(
     place: &NetworkRef,
     root: &[u8],
 ) -> Result<JoinToken, Failure> {
-    if [OPERATOR, BACKUP].contains(&peer) || pool_of(network, peer).is_some() {
+    if [OPERATOR, BACKUP].contains(&peer) || network.find_pool_of(peer).is_some() {
         return Err(Failure::Usage(format!(
             "{peer} is reserved for the network's own peers or its operator: choose another, such as laptop-1"
         )));
@@ -77,14 +76,6 @@ pub fn check_token(
         None if now >= expires => Err(Refusal::JoinExpired(expires)),
         None => Ok(()),
     }
-}
-
-/// The pool and ordinal of a peer that the operator runs.
-pub(super) fn pool_of<'a>(network: &'a Validated, peer: &str) -> Option<(&'a Pool, u32)> {
-    network.pools.iter().find_map(|pool| {
-        let ordinal = peer.strip_prefix(&names::pool(&network.name, &pool.name))?.strip_prefix('-')?;
-        Some((pool, ordinal.parse().ok()?))
-    })
 }
 
 /// Parses the validity of a token, such as `15m`.

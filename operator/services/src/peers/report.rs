@@ -32,7 +32,7 @@ pub fn read_report(peer: &PeerAddress, report: &PeerReport) -> Result<ObservedPe
         quarantined_origins: report.quarantined_origins.iter().map(|origin| printable(origin)).collect(),
         is_caught_up: has_caught_up(report),
         store_fault: read_text(&report.store_fault),
-        config_digest: hex::encode(&report.config_digest),
+
         bundle_digest: hex::encode(&report.bundle_digest),
         denied_digest: hex::encode(&report.denied_digest),
         certificate_not_after_unix_ms: report.certificate_not_after_unix_ms,

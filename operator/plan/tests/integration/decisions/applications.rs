@@ -8,9 +8,8 @@ use sorcha_operator_plan::step::Step;
 use sorcha_operator_plan::{NetworkPlan, ObservedNetwork, validate, warnings};
 
 use crate::decisions::cluster::Cluster;
-use crate::decisions::{change, manifest};
+use crate::decisions::{DAY_MS, change, manifest};
 
-const DAY_MS: i64 = 24 * 3600 * 1000;
 const SHOP: &str = "{name: shop, serviceAccount: {namespace: shop, name: web}, write: [orders]}";
 const TILL: &str = "{name: till, tokenSecret: till-token, read: [prices], submissionsPerSecond: 5}";
 const KEYS: &str = r#"{"keys":["first"]}"#;

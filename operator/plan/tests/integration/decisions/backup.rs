@@ -5,25 +5,26 @@ use std::time::Duration;
 
 use serde_json::Value;
 use sorcha_operator_plan::backup::{BackupRoot, RestorePhase, WriterCertificate, WriterReport};
-use sorcha_operator_plan::observed::{ObjectName, RootSecret, SigningRoot};
+use sorcha_operator_plan::observed::{ObjectName, ObservedCertificate, RootSecret, SigningRoot};
 use sorcha_operator_plan::registers::RestoreStage;
 use sorcha_operator_plan::status::status;
 use sorcha_operator_plan::validate;
 
 use crate::decisions::cluster::Cluster;
-use crate::decisions::{change, manifest};
+use crate::decisions::{DAY_MS, change, manifest};
 
 const BUCKET: &str = "to: s3://bucket//ledger/, credentialsSecret: keys, unencrypted: true";
-const DAY_MS: i64 = 24 * 3600 * 1000;
 
 /// A network at rest whose writer runs, with these further fields of `spec.backup` and lines of `spec`.
 fn with_writer(fields: &str, lines: &str) -> Cluster {
     let mut cluster = Cluster::at_rest(manifest(&format!("backup: {{{BUCKET}, {fields}}}\n{lines}")));
     let now = cluster.observed.now_unix_ms;
-    let not_before_unix_ms = now;
-    let not_after_unix_ms = now + 30 * DAY_MS;
-    cluster.observed.backup.certificate =
-        Some(WriterCertificate { not_before_unix_ms, not_after_unix_ms, bundle: "1".to_owned() });
+    let certificate = ObservedCertificate {
+        not_before_unix_ms: now,
+        not_after_unix_ms: now + 30 * DAY_MS,
+        is_usable: true,
+    };
+    cluster.observed.backup.certificate = Some(WriterCertificate { certificate, bundle: "1".to_owned() });
     cluster.observed.backup.is_rolled_out = true;
     cluster
         .observed
@@ -50,8 +51,7 @@ fn root(cluster: &mut Cluster) -> &mut SigningRoot {
 
 /// Computes the status without advancing time, and returns a condition as `Status Reason: message`.
 fn condition(cluster: &mut Cluster, type_: &str) -> String {
-    let network = validate(&cluster.manifest).expect("the manifest is right");
-    let status = status(&network, &cluster.plan(), &cluster.observed, cluster.status.as_ref());
+    let status = status(&cluster.network(), &cluster.plan(), &cluster.observed, cluster.status.as_ref());
     let line = status.condition(type_).map(|it| format!("{} {}: {}", it.status, it.reason, it.message));
     cluster.status = Some(status);
     line.unwrap_or_default()
@@ -73,7 +73,7 @@ fn arguments(cluster: &Cluster) -> String {
 }
 
 fn restore_stage(cluster: &Cluster) -> RestoreStage {
-    RestoreStage::of(&validate(&cluster.manifest).expect("the manifest is right"), &cluster.observed)
+    RestoreStage::of(&cluster.network(), &cluster.observed)
 }
 
 #[test]

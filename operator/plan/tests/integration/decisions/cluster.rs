@@ -22,8 +22,9 @@ use sorcha_operator_plan::status::{events, status};
 use sorcha_operator_plan::step::{RotationStep, Step};
 use sorcha_operator_plan::{NetworkPlan, Validated, denied, hold, plan, validate};
 
+use super::DAY_MS;
+
 const TICK_MS: i64 = 10_000;
-const DAY_MS: i64 = 24 * 3600 * 1000;
 
 /// The faults to inject.
 #[derive(Default)]
@@ -112,10 +113,19 @@ impl Cluster {
         }
     }
 
+    pub(crate) fn network(&self) -> Validated {
+        validate(&self.manifest).expect("the manifest is right")
+    }
+
+    /// The planned replicas of the default pool's StatefulSet.
+    pub(crate) fn replicas(&self) -> u32 {
+        let replicas = self.plan().objects.pools[0].stateful_set["spec"]["replicas"].take();
+        serde_json::from_value(replicas).expect("it has a size")
+    }
+
     /// The manifest with the refusals that depend on the cluster, as the controller plans it.
     fn review(&self) -> Validated {
-        let network = validate(&self.manifest).expect("the manifest is right");
-        hold::review(network, &self.observed).expect("the network can be created")
+        hold::review(self.network(), &self.observed).expect("the network can be created")
     }
 
     /// Plans once and checks the plan, without executing it or advancing time.
@@ -488,16 +498,12 @@ impl Cluster {
             let software = format!("sorcha-peer/{}", self.faults.versions.get(image).unwrap_or(&tag));
             pod.peer = pod.is_ready.then(|| {
                 Ok(ObservedPeer {
-                    has_operator_registers: false,
                     software,
                     state: if pod.drain.is_some() { PeerState::Draining } else { PeerState::Online },
                     peers_known: others,
                     peers_linked: if apart { 0 } else { others },
                     outbox: if holds { 3 } else { 0 },
-                    quarantined_origins: Vec::new(),
                     is_caught_up: true,
-                    store_fault: None,
-                    config_digest: String::new(),
                     bundle_digest: hex::encode(Sha256::digest(&authority.bundle)),
                     issuer: issuer.to_owned(),
                     link_roots: vec![issuer.to_owned()],

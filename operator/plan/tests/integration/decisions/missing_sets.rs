@@ -7,18 +7,12 @@ use sorcha_operator_plan::step::Step;
 use super::cluster::Cluster;
 use super::{SECRET, change, manifest};
 
-/// The planned replicas of the default pool's StatefulSet.
-fn replicas(cluster: &Cluster) -> u64 {
-    let plan = cluster.plan();
-    plan.objects.pools[0].stateful_set["spec"]["replicas"].as_u64().expect("it has a size")
-}
-
 #[test]
 fn pods_that_were_kept_are_drained_before_they_go() {
     let mut cluster = Cluster::at_rest(manifest("replicas: 5"));
     change(&mut cluster, "replicas: 3");
     cluster.delete_set("peers");
-    assert_eq!(replicas(&cluster), 5);
+    assert_eq!(cluster.replicas(), 5);
     cluster.run(6);
     assert_eq!(cluster.observed.pools["peers"].pods.len(), 3);
     assert_eq!(cluster.condition("Ready").0, "True");
@@ -31,9 +25,9 @@ fn volumes_whose_peers_handed_nothing_over_get_their_peers_back() {
         let mut cluster = Cluster::at_rest(manifest(&format!("replicas: {before}")));
         change(&mut cluster, &format!("replicas: {after}"));
         cluster.observed.pools.clear();
-        assert_eq!(replicas(&cluster), before);
+        assert_eq!(cluster.replicas(), before);
         cluster.run(12);
-        assert_eq!(replicas(&cluster), after, "{}", cluster.transcript());
+        assert_eq!(cluster.replicas(), after, "{}", cluster.transcript());
         assert_eq!(cluster.condition("Ready").0, "True");
     }
 }
@@ -45,7 +39,7 @@ fn volumes_that_were_handed_over_bring_no_peer_back() {
     cluster.run(4);
     assert_eq!(cluster.observed.claims.iter().filter(|claim| claim.is_handed_over).count(), 2);
     cluster.delete_set("peers");
-    assert_eq!(replicas(&cluster), 3);
+    assert_eq!(cluster.replicas(), 3);
     cluster.run(2);
 
     change(&mut cluster, "replicas: 4");
@@ -55,7 +49,7 @@ fn volumes_that_were_handed_over_bring_no_peer_back() {
     cluster.run(2);
     change(&mut cluster, "replicas: 3");
     cluster.delete_set("peers");
-    assert_eq!(replicas(&cluster), 4, "it has come back and may hold something again");
+    assert_eq!(cluster.replicas(), 4, "it has come back and may hold something again");
 }
 
 #[test]
@@ -63,7 +57,7 @@ fn a_network_that_is_stopped_is_not_started_by_its_volumes() {
     let mut cluster = Cluster::at_rest(manifest("replicas: 3"));
     change(&mut cluster, "replicas: 0");
     cluster.delete_set("peers");
-    assert_eq!(replicas(&cluster), 0);
+    assert_eq!(cluster.replicas(), 0);
 }
 
 #[test]

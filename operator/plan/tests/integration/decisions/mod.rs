@@ -39,6 +39,7 @@ fn change(cluster: &mut Cluster, spec: &str) {
 }
 
 /// The operator holds the peers' keys.
+const DAY_MS: i64 = 24 * 3600 * 1000;
 const SECRET: &str = "replicas: 3\ntls: {delivery: secret}";
 
 #[test]

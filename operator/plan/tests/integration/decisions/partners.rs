@@ -61,8 +61,7 @@ fn link(cluster: &mut Cluster, ordinal: u32, trusted_roots: &[&str]) {
 }
 
 fn status_now(cluster: &Cluster) -> SorchaPeerNetworkStatus {
-    let network = validate(&cluster.manifest).expect("the manifest is right");
-    status(&network, &cluster.plan(), &cluster.observed, cluster.status.as_ref())
+    status(&cluster.network(), &cluster.plan(), &cluster.observed, cluster.status.as_ref())
 }
 
 fn reason(cluster: &Cluster, condition: &str) -> String {
@@ -71,7 +70,7 @@ fn reason(cluster: &Cluster, condition: &str) -> String {
 
 /// Announces root 2, which all own peers trust.
 fn announce(cluster: &mut Cluster) {
-    let federated = validate(&cluster.manifest).expect("the manifest is right").federated_roots();
+    let federated = cluster.network().federated_roots();
     let RootSecret::Usable(root) = &mut cluster.observed.authority.root else { panic!("there is a root") };
     root.change = RootChange::NextTrusted;
     root.next_root = "2".into();

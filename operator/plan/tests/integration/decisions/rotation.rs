@@ -11,9 +11,7 @@ use sorcha_operator_plan::step::RotationStep;
 use sorcha_operator_plan::{Finding, FindingKind};
 
 use crate::decisions::cluster::Cluster;
-use crate::decisions::manifest;
-
-const DAY_MS: i64 = 24 * 3600 * 1000;
+use crate::decisions::{DAY_MS, manifest};
 
 /// Sets an annotation of the manifest, as `kubectl annotate --overwrite` does.
 fn annotate(cluster: &mut Cluster, name: &str, text: &str) {

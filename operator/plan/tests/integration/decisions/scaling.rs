@@ -137,16 +137,14 @@ fn a_peer_that_was_started_anew_before_its_pod_is_deleted_stays_until_it_is_drai
         let peers = cluster.observed.pools.get_mut("peers").expect("it is there");
         assert_eq!(peers.replicas, down);
         peers.pods = pods;
-        let replicas =
-            |cluster: &Cluster| cluster.plan().objects.pools[0].stateful_set["spec"]["replicas"].clone();
-        assert_eq!(replicas(&cluster), down, "they have handed over");
+        assert_eq!(cluster.replicas(), down, "they have handed over");
 
         let last = cluster.pod(&format!("net-peers-{}", up - 1)).expect("it is there");
         last.drain = None;
         if let Some(Ok(report)) = &mut last.peer {
             report.state = PeerState::Online;
         }
-        assert_eq!(replicas(&cluster), up);
+        assert_eq!(cluster.replicas(), up);
         cluster.run(6);
         assert_eq!(cluster.observed.pools["peers"].pods.len(), down as usize);
         assert_eq!(cluster.condition("Ready").0, "True");
@@ -186,22 +184,20 @@ fn peers_that_never_started_hold_nothing_and_go() {
             }
         };
         change(&mut cluster, &format!("replicas: {down}"));
-        let replicas =
-            |cluster: &Cluster| cluster.plan().objects.pools[0].stateful_set["spec"]["replicas"].clone();
         new(&mut cluster, false);
-        assert_eq!(replicas(&cluster), down);
+        assert_eq!(cluster.replicas(), down);
 
         // An unreachable node does not report that its peer has started to serve.
         new(&mut cluster, true);
         cluster.observed.now_unix_ms += 120_000;
-        assert_eq!(replicas(&cluster), up);
+        assert_eq!(cluster.replicas(), up);
 
         // A claim that is older than the pod may hold data, although the current pod never started.
         new(&mut cluster, false);
         let last =
             cluster.observed.claims.iter_mut().find(|claim| claim.ordinal == up - 1).expect("it has one");
         last.created_unix_ms -= 60_000;
-        assert_eq!(replicas(&cluster), up);
+        assert_eq!(cluster.replicas(), up);
     }
 }
 
@@ -283,8 +279,7 @@ fn a_peer_that_leaves_counts_though_its_pod_cannot_be_made() {
     change(&mut cluster, "replicas: 2");
     let plan = cluster.plan();
     assert_eq!(plan.objects.pools[0].stateful_set["spec"]["replicas"], 3, "its volume may hold something");
-    let network = sorcha_operator_plan::validate(&cluster.manifest).expect("the manifest is right");
-    let status = sorcha_operator_plan::status::status(&network, &plan, &cluster.observed, None);
+    let status = sorcha_operator_plan::status::status(&cluster.network(), &plan, &cluster.observed, None);
     let ready = status.conditions.iter().find(|it| it.type_ == "Ready").expect("it is reported");
     assert_eq!((&*ready.status, &*ready.reason), ("False", "PeersLeaving"));
 }

@@ -23,8 +23,7 @@ fn failure(reason: &str, message: &str) -> FailureReason {
 fn degraded(spoil: impl FnOnce(&mut Cluster)) -> String {
     let mut cluster = Cluster::at_rest(manifest("replicas: 3"));
     spoil(&mut cluster);
-    let network = validate(&cluster.manifest).expect("the manifest is right");
-    let status = status(&network, &cluster.plan(), &cluster.observed, None);
+    let status = status(&cluster.network(), &cluster.plan(), &cluster.observed, None);
     let it = status.conditions.iter().find(|it| it.type_ == "Degraded").expect("the condition is always set");
     format!("{} {}: {}", it.status, it.reason, it.message)
 }
@@ -187,7 +186,7 @@ fn a_peer_that_is_revoked_by_its_uri_gets_a_new_certificate() {
 #[test]
 fn an_invalid_manifest_keeps_the_known_status_and_is_reported_once() {
     let cluster = Cluster::at_rest(manifest(SECRET));
-    let network = validate(&cluster.manifest).expect("the manifest is right");
+    let network = cluster.network();
     let before = status(&network, &cluster.plan(), &cluster.observed, None);
     let mut wrong = cluster.manifest.clone();
     wrong.spec.replicas = 5000;
@@ -219,8 +218,7 @@ fn a_pod_whose_node_is_dead_is_reported_after_its_grace_period() {
             pod.node = Some("worker-2".to_owned());
         }
         let degraded_condition = |cluster: &Cluster| {
-            let network = validate(&cluster.manifest).expect("the manifest is right");
-            let status = status(&network, &cluster.plan(), &cluster.observed, None);
+            let status = status(&cluster.network(), &cluster.plan(), &cluster.observed, None);
             let it = status
                 .conditions
                 .into_iter()

@@ -3,9 +3,7 @@
 use sorcha_operator_plan::step::Step;
 
 use super::cluster::Cluster;
-use super::{change, manifest};
-
-const DAY_MS: i64 = 24 * 3600 * 1000;
+use super::{DAY_MS, change, manifest};
 
 fn spec(image: &str) -> String {
     format!("replicas: 3\ntls: {{delivery: secret}}\nimage: {image}")

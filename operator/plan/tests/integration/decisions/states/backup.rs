@@ -3,6 +3,7 @@
 use sorcha_operator_plan::backup::{
     BackupFinding, BackupRoot, BackupState, RestorePhase, WriterCertificate, WriterReport,
 };
+use sorcha_operator_plan::observed::ObservedCertificate;
 use sorcha_operator_plan::status::{status, status_invalid};
 use sorcha_operator_plan::validate;
 
@@ -167,12 +168,13 @@ fn a_paused_network_renews_the_certificate_of_its_writer_but_issues_no_first_one
     let issues = |state: &State| state.plan().backup.issue.is_some();
     let state = backed_up("").owning("Secret", "net-ca");
     assert!(issues(&state) && !issues(&state.paused()));
-    let certificate = WriterCertificate {
+    let certificate = ObservedCertificate {
         not_before_unix_ms: NOW_MS,
         not_after_unix_ms: NOW_MS + 3_000,
-        bundle: "1".into(),
+        is_usable: true,
     };
-    let state = state.with(|it| it.backup.certificate = Some(certificate));
+    let state =
+        state.with(|it| it.backup.certificate = Some(WriterCertificate { certificate, bundle: "1".into() }));
     let state = state.owning("Secret", "net-backup-identity").paused();
     assert_eq!([1_999, 2_000].map(|ms| issues(&state.after(ms))), [false, true]);
 

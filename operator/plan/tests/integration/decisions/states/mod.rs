@@ -28,9 +28,8 @@ use sorcha_operator_plan::status::status;
 use sorcha_operator_plan::step::Step;
 use sorcha_operator_plan::{NetworkPlan, ObservedNetwork, Validated, plan, validate};
 
-use super::{Cluster, manifest};
+use super::{Cluster, DAY_MS, manifest};
 
-const DAY_MS: i64 = 24 * 3600 * 1000;
 /// The time of a network at rest: 1972-09-27T00:02:00Z.
 const NOW_MS: i64 = 1000 * DAY_MS + 120_000;
 
