@@ -84,17 +84,13 @@ def _list_values(argument: str, values: Names) -> list[str]:
 class Consumer:
     """Uses one connection for everything, because only the peer that has leased a batch knows it."""
 
-    def __init__(
-        self,
-        connection: Connection,
-        options: Options,
-        stop: Stop,
-        is_ordered: bool = False,
-        conflict_patience: float = CONFLICT_PATIENCE,
-    ) -> None:
+    is_ordered = False
+    _conflict_patience: float = CONFLICT_PATIENCE
+
+    def __init__(self, connection: Connection, options: Options, stop: Stop) -> None:
         self.connection, self.options, self.stop = connection, options, stop
-        self.is_ordered, self._conflict_patience = is_ordered, conflict_patience
-        self._conflict_since = 0.0
+        #: Since when takes find consumers with another filter; 0 if the last one has not.
+        self.conflict_since = 0.0
         #: Batches on which the work has ended, and whose results the peer has not confirmed.
         self.finished: list[Lease] = []
         query: dict[str, Any] = {
@@ -108,7 +104,6 @@ class Consumer:
         if options.on_erasure is not None:
             query["erasures"] = "true"
         self._query = urlencode(query, doseq=True)
-        self._take_target = f"POST {cursor_path(options.cursor)}/take?{self._query}"
 
     async def take(self, size: int, patience: float, wait: float = math.inf) -> Lease | None:
         """Reports the finished batches, and leases the next one. `None`: nothing has come, so ask again."""
@@ -119,19 +114,14 @@ class Consumer:
         try:
             answer = await self._request(size, patience, wait)
         except Refused as refused:
-            self._conflict_since = self._conflict_since or time.monotonic()
-            if not is_filter_conflict(refused) or time.monotonic() - self._conflict_since > self._conflict_patience:
+            self.conflict_since = self.conflict_since or time.monotonic()
+            if not is_filter_conflict(refused) or time.monotonic() - self.conflict_since > self._conflict_patience:
                 raise
             connection.endpoint.warn_rarely(f"the consumer waits for cursor {self.options.cursor}", f": {refused}")
             await pause(connection.runtime, min(STANDBY_PAUSE, patience), self.stop)
             return None
-        self._conflict_since, connection.route.awaited_host = 0.0, connection.route.host
+        self.conflict_since, connection.route.awaited_host = 0.0, connection.route.host
         return Lease(self.options.cursor, answer, self.options.lease) if answer["events"] else None
-
-    @property
-    def has_conflict(self) -> bool:
-        """Whether the last take has found consumers with another filter."""
-        return bool(self._conflict_since)
 
     async def report(self, patience: float, keeps: int = 0) -> None:
         """Reports the finished batches, except for the last `keeps`."""
@@ -219,24 +209,27 @@ class Consumer:
         return answer
 
     async def _attempt(self, lease: Lease | None, size: int, wait: float) -> dict[str, Any]:
-        target = self._take_target
-        if size and self.is_ordered:
-            target += "&ordered=true"
-        target += f"&wait={format_duration(wait)}{self._encode_demand(lease, size)}"
+        held = [each.batch for each in self._list_held() if each is not lease]
+        target = f"{self._format_target('take', len(held), size > 0)}&wait={format_duration(wait)}&max={size}"
         if lease is not None:
             target += "&" + urlencode(lease.encode_end(), errors="replace")
-        if size and self.connection.route.takes_over:
-            target += "&takeOver=true"
-        held = [each.batch for each in self._list_held() if each is not lease]
         batch = ArrivingBatch(self.connection, self.options.cursor, self.options.lease, held)
         with contextlib.closing(batch):
             return await self.connection.json(
                 target, "events", wait=wait, is_long_poll=size > 0, on_part=batch.note_part
             )
 
-    def _encode_demand(self, ending: Lease | None, size: int) -> str:
-        """The parameters from which the peer decides the size of the next batch."""
-        return f"&max={size}"
+    def _format_target(self, route: str, held: int, wants_events: bool) -> str:
+        target = f"POST {cursor_path(self.options.cursor)}/{route}?{self._query}{self._describe(held)}"
+        if wants_events and self.is_ordered:
+            target += "&ordered=true"
+        if wants_events and self.connection.route.takes_over:
+            target += "&takeOver=true"
+        return target
+
+    def _describe(self, held: int) -> str:
+        """The parameters with which a `Worker` names itself and its load."""
+        return ""
 
     def _list_held(self) -> list[Lease]:
         """The batches that this consumer keeps during a take. Only a `Worker` works on several at once."""

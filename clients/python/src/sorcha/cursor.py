@@ -1,5 +1,6 @@
 """Reads and moves a cursor."""
 
+import contextlib
 import datetime
 from dataclasses import dataclass
 from typing import Any
@@ -35,11 +36,8 @@ def cursor_path(cursor: str) -> str:
 
 
 async def request_json(pool: Pool, target: str, field: str, patience: Duration) -> dict[str, Any]:
-    connection = pool.connect()
-    try:
+    with contextlib.closing(pool.connect()) as connection:
         return await connection.retry(to_seconds(patience), lambda: connection.json(target, field))
-    finally:
-        connection.close()
 
 
 async def read_cursor(pool: Pool, name: str, patience: Duration) -> CursorInfo:

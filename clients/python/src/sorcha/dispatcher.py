@@ -8,9 +8,10 @@ from sorcha.body import BodySource
 from sorcha.consumer import LEAVE_PATIENCE, Options
 from sorcha.delivery import Delivery
 from sorcha.errors import Unavailable
+from sorcha.lease import choose_extend_pause
 from sorcha.pool import Pool
-from sorcha.runtime import TICK, Stop
-from sorcha.stall_watch import BackgroundStallWatch
+from sorcha.runtime import TICK, Signal, Stop
+from sorcha.stall_watch import check_for_stall
 from sorcha.work_queue import QueuedBatch, WorkQueue
 from sorcha.worker import Worker
 
@@ -26,7 +27,6 @@ class Dispatcher:
         self._signal = pool.runtime.create_signal()
         self.queue = WorkQueue(concurrency, self._signal, stop)
         self.worker = Worker(pool.connect(), options, stop, self.queue)
-        self._watch = BackgroundStallWatch(self.worker)
         #: The first error that has ended the consumer.
         self.error: BaseException | None = None
         self._is_ended = False
@@ -41,7 +41,8 @@ class Dispatcher:
         self._signal.notify()
 
     async def run(self) -> None:
-        watching = self._pool.runtime.spawn("sorcha-watch", self._watch.run(lambda: self.worker.running))
+        ended = self._pool.runtime.create_signal()
+        watching = self._pool.runtime.spawn("sorcha-watch", self._watch_for_stalls(ended))
         try:
             while not self._is_ended:
                 try:
@@ -50,8 +51,8 @@ class Dispatcher:
                     self.abort(error)
                     await self._signal.wait(TICK)
         finally:
-            self._stop.set()
-            self._watch.end()
+            self.end()
+            ended.notify()
             self._collect()
             self.worker.finished += [lease for lease in self.worker.running if not lease.is_lost]
             self.worker.running = []
@@ -59,11 +60,18 @@ class Dispatcher:
                 await self.worker.leave()
             await watching.join()
 
+    async def _watch_for_stalls(self, ended: Signal) -> None:
+        """Has a task of its own, because `run` waits for the peer most of the time."""
+        while not self._is_ended:
+            for lease in self.worker.running:
+                check_for_stall(self.worker, lease)
+            await ended.wait(choose_extend_pause(self._options.lease))
+
     def _collect(self) -> bool:
         """Tells the worker which batches are finished. Returns whether a handler needs a further batch."""
         finished, self.worker.running, needs_batch = self.queue.collect()
         for lease in finished:
-            self._watch.check(lease)
+            check_for_stall(self.worker, lease)
         self.worker.finished += [lease for lease in finished if not lease.is_lost]
         return needs_batch
 

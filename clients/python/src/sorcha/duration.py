@@ -10,20 +10,16 @@ _UNIT_SECONDS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400}
 
 
 def to_seconds(duration: Duration) -> float:
-    if isinstance(duration, str):
-        return _parse_seconds(duration)
-    return duration.total_seconds() if isinstance(duration, datetime.timedelta) else duration
-
-
-def _parse_seconds(text: str) -> float:
-    plain = text.strip().lower()
+    if not isinstance(duration, str):
+        return duration.total_seconds() if isinstance(duration, datetime.timedelta) else duration
+    plain = duration.strip().lower()
     number = plain.rstrip(string.ascii_lowercase) or plain
     unit = plain[len(number) :] or "s"
     try:
         return float(number) * _UNIT_SECONDS[unit]
     except KeyError, ValueError:
         advice = "give seconds, a timedelta, or a number with one of the units ms, s, m, h and d"
-        raise ValueError(f"{text!r} is no duration: {advice}") from None
+        raise ValueError(f"{duration!r} is no duration: {advice}") from None
 
 
 def format_duration(seconds: float) -> str:

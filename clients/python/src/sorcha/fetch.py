@@ -191,7 +191,7 @@ async def _await_batch(consumer: Consumer, until: float) -> Lease | None:
         try:
             lease = await consumer.take(consumer.options.size, max(left, 5 * TICK), left)
             answered_at = time.monotonic()
-            if lease is not None or (answered_at >= until and not consumer.has_conflict):
+            if lease is not None or (answered_at >= until and not consumer.conflict_since):
                 return lease
         except Closed:
             raise

@@ -10,7 +10,7 @@ from typing import Any
 
 from sorcha.callbacks import resolve
 from sorcha.errors import UsageError
-from sorcha.statements import Statements, number_parameters
+from sorcha.statements import Statements
 
 _NOT_BEGUN = "the database has no transaction open: give engine.begin, or the method begin of a sessionmaker"
 _AUTOCOMMIT = "the database commits each statement by itself: give an engine without the isolation level AUTOCOMMIT"
@@ -97,7 +97,7 @@ class SqlAlchemyStatements(Statements):
         return bool(self.connection.in_transaction())
 
     async def execute(self, statement: str, *parameters: str | int) -> None:
-        text = self._text(number_parameters(statement, self.placeholder, len(parameters)))
+        text = self._text(self._fill(statement, len(parameters)))
         values = {f"p{number}": value for number, value in enumerate(parameters, 1)}
         # A result has the `rowcount` and `fetchall` of a cursor.
         self._cursor = await resolve(self._executor.execute(text, values))
@@ -116,13 +116,11 @@ class AsyncpgStatements(Statements):
         return None
 
     async def execute(self, statement: str, *parameters: str | int) -> None:
-        await self.connection.execute(number_parameters(statement, self.placeholder, len(parameters)), *parameters)
+        await self.connection.execute(self._fill(statement, len(parameters)), *parameters)
 
     async def change(self, statement: str, *parameters: str | int) -> int:
-        text = number_parameters(statement, self.placeholder, len(parameters))
         # The status is such as "INSERT 0 1".
-        return int((await self.connection.execute(text, *parameters)).split()[-1])
+        return int((await self.connection.execute(self._fill(statement, len(parameters)), *parameters)).split()[-1])
 
     async def select_column(self, name: str, statement: str, *parameters: str | int) -> list[str]:
-        text = number_parameters(statement, self.placeholder, len(parameters))
-        return [row[name] for row in await self.connection.fetch(text, *parameters)]
+        return [row[name] for row in await self.connection.fetch(self._fill(statement, len(parameters)), *parameters)]

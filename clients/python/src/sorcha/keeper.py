@@ -6,7 +6,7 @@ from collections.abc import Callable
 from sorcha.consumer import Consumer
 from sorcha.lease import Lease
 from sorcha.runtime import TICK
-from sorcha.stall_watch import StallWatch
+from sorcha.stall_watch import check_for_stall
 
 
 class LeaseKeeper:
@@ -22,14 +22,13 @@ class LeaseKeeper:
         self._signal.notify()
 
     async def run(self, should_end: Callable[[], bool] = lambda: False) -> None:
-        watch = StallWatch(self._consumer)
         while not self.is_ended and not should_end():
-            watch.check(self._lease)
+            check_for_stall(self._consumer, self._lease)
             if (left := self._lease.extend_at - time.monotonic()) > 0:
                 await self._signal.wait(min(left, TICK))
             else:
                 await self._consumer.extend(self._lease)
                 # The wait for the peer is no stall.
                 self._lease.watched_at = time.monotonic()
-        watch.check(self._lease)
+        check_for_stall(self._consumer, self._lease)
         self.is_ended = True

@@ -45,7 +45,7 @@ class Lease:
         self.refusals = 0
         self.is_lost = self.is_loss_reported = False
         self.progressed_at = time.monotonic()
-        #: When a `StallWatch` has last seen the program run.
+        #: When `check_for_stall` has last seen the program run.
         self.watched_at = self.progressed_at
         self.note_extension(self.progressed_at)
         self.schedule_extension()

@@ -71,7 +71,9 @@ async def handle_notice(
         if on_erasure is None:
             _log.warning("erasure %s is skipped: pass on_erasure in all consumers of the cursor", event["id"])
         else:
-            await complete("on_erasure", on_erasure(_parse_erasure(event)), is_async)
+            issued, transactions = event["issuedUnixMs"] / 1000, tuple(event["transactions"])
+            erasure = Erasure(event["id"], event["register"], event["signer"], issued, event["reason"], transactions)
+            await complete("on_erasure", on_erasure(erasure), is_async)
         return
     gap = _parse_gap(event)
     if on_missed is not None:
@@ -80,11 +82,6 @@ async def handle_notice(
         raise Missed(gap)
     else:
         _log.warning("delayed, and perhaps lost: %s", gap)
-
-
-def _parse_erasure(event: dict[str, Any]) -> Erasure:
-    issued, transactions = event["issuedUnixMs"] / 1000, tuple(event["transactions"])
-    return Erasure(event["id"], event["register"], event["signer"], issued, event["reason"], transactions)
 
 
 def _parse_gap(event: dict[str, Any]) -> Gap:

@@ -1,6 +1,7 @@
 """The connections of a client. They are kept between calls, because a TLS handshake takes longer than a submission."""
 
 import collections
+import contextlib
 import os
 import time
 
@@ -77,11 +78,10 @@ class Pool:
         self._prober.close()
         for cursor in list(self._idle):
             idle = self._idle.pop(cursor, None)
-            while idle:
-                try:
+            # Another thread may take the last one.
+            with contextlib.suppress(IndexError):
+                while idle:
                     idle.pop()[0].close()
-                except IndexError:
-                    break
 
     def _check_process(self) -> None:
         # After a fork the sockets are the parent's.

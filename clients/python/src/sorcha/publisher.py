@@ -4,7 +4,7 @@ import contextlib
 import logging
 import math
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 
 from sorcha.connection import FAILOVER_WAIT, UNCERTAIN, Connection
@@ -159,16 +159,11 @@ class Publisher:
 
     async def _send_together(self, query: str, wait: float) -> bool:
         """Returns false if the uploads must be sent one by one."""
-        connection, uploads = self.connection, self._unanswered
+        uploads = self._unanswered
         body = b'{"submissions":[%b]}' % b",".join([each.encode_item() for each in uploads])
         try:
-            headers = f"{self._format_time()}Content-Type: application/json\r\n"
-            results = (await connection.json(f"POST /v1/submissions?{query}", "results", headers, body, wait))[
-                "results"
-            ]
-        except Unavailable:
-            self._note_lost_answer(uploads)
-            raise
+            headers = "Content-Type: application/json\r\n"
+            results = (await self._post(uploads, f"/v1/submissions?{query}", "results", headers, body, wait))["results"]
         except Refused as refused:
             # A proxy may limit the size of a request, and one bad submission must not fail the others.
             if refused.status not in (400, 413):
@@ -204,18 +199,22 @@ class Publisher:
                 connection.route.end_outage()
             raise failure
 
-    def _format_time(self) -> str:
-        """Lets consumers recognise a retry at another peer even if a peer's clock is wrong."""
-        return f"Sorcha-Time: {round(time.time() * 1000)}\r\n" if self.connection.endpoint.tls else ""
-
     async def _send_alone(self, upload: Upload, query: str, wait: float) -> dict[str, Any]:
-        path = "/v1/private-transactions" if upload.private else "/v1/transactions"
-        target = f"POST {path}?{upload.encode_query()}&{query}"
-        headers = f"Idempotency-Key: {upload.key}\r\n{self._format_time()}Content-Type: application/octet-stream\r\n"
+        route = "/v1/private-transactions" if upload.private else "/v1/transactions"
+        path = f"{route}?{upload.encode_query()}&{query}"
+        headers = f"Idempotency-Key: {upload.key}\r\nContent-Type: application/octet-stream\r\n"
+        return await self._post([upload], path, "id", headers, upload.open_body(), wait)
+
+    async def _post(
+        self, uploads: list[Upload], path: str, field: str, headers: str, body: bytes | Iterator[bytes], wait: float
+    ) -> dict[str, Any]:
+        if self.connection.endpoint.tls:
+            # Lets consumers recognise a retry at another peer even if a peer's clock is wrong.
+            headers += f"Sorcha-Time: {round(time.time() * 1000)}\r\n"
         try:
-            return await self.connection.json(target, "id", headers, upload.open_body(), wait)
+            return await self.connection.json(f"POST {path}", field, headers, body, wait)
         except Unavailable:
-            self._note_lost_answer([upload])
+            self._note_lost_answer(uploads)
             raise
 
     def _note_lost_answer(self, uploads: list[Upload]) -> None:

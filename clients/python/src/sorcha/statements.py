@@ -27,11 +27,6 @@ def is_sqlite(connection: object) -> bool:
     return hasattr(type(connection), "total_changes")
 
 
-def number_parameters(statement: str, prefix: str, count: int) -> str:
-    """Replaces each `{}` by a numbered placeholder, such as `$1`."""
-    return statement.format(*(f"{prefix}{number + 1}" for number in range(count)))
-
-
 class Statements:
     """One cursor of a connection. A statement has `{}` for each parameter."""
 
@@ -60,11 +55,13 @@ class Statements:
         if not parameters:
             await resolve(self._cursor.execute(statement))
             return
+        await resolve(self._cursor.execute(self._fill(statement, len(parameters)), parameters))
+
+    def _fill(self, statement: str, count: int) -> str:
+        """Replaces each `{}` by the driver's placeholder, which may be numbered, such as `$1`."""
         if self.placeholder in ("?", "%s"):
-            statement = statement.replace("{}", self.placeholder)
-        else:
-            statement = number_parameters(statement, self.placeholder.rstrip("1"), len(parameters))
-        await resolve(self._cursor.execute(statement, parameters))
+            return statement.replace("{}", self.placeholder)
+        return statement.format(*(f"{self.placeholder.rstrip('1')}{number + 1}" for number in range(count)))
 
     async def change(self, statement: str, *parameters: str | int) -> int:
         """Returns the number of changed rows."""

@@ -12,7 +12,6 @@ from urllib.parse import urlencode
 
 from sorcha.connection import Connection
 from sorcha.consumer import LEAVE_PATIENCE, Consumer, Options
-from sorcha.cursor import cursor_path
 from sorcha.errors import CertificateError, Closed, Refused, Unavailable
 from sorcha.lease import REASON_CHARS_MAX, Lease
 from sorcha.runtime import Stop
@@ -35,9 +34,11 @@ _PASSWORD = re.compile(
 class Worker(Consumer):
     """Resumes a batch that the peer does not know, as after a failover, by listing the transactions it has begun."""
 
+    _conflict_patience = math.inf
+
     def __init__(self, connection: Connection, options: Options, stop: Stop, queue: WorkQueue) -> None:
-        is_ordered = queue.concurrency == 1 and not options.park_after
-        super().__init__(connection, options, stop, is_ordered, conflict_patience=math.inf)
+        super().__init__(connection, options, stop)
+        self.is_ordered = queue.concurrency == 1 and not options.park_after
         self._queue = queue
         self._name = f"{socket.gethostname()[:HOST_NAME_CHARS_MAX]}-{os.getpid()}-{secrets.token_hex(3)}"
         #: The batches on which handlers still work.
@@ -64,11 +65,7 @@ class Worker(Consumer):
 
     async def _attempt_resume(self, leases: list[Lease]) -> None:
         began = time.monotonic()
-        target = f"POST {cursor_path(self.options.cursor)}/resume?{self._query}{self._encode_worker(len(leases))}"
-        if self.is_ordered:
-            target += "&ordered=true"
-        if self.connection.route.takes_over:
-            target += "&takeOver=true"
+        target = self._format_target("resume", len(leases), wants_events=True)
         # A transaction that is left out is only processed again.
         has_room = sum(lease.begun for lease in leases) <= RESUMED_IDS_MAX
         batches = [{"batch": lease.batch, "ids": lease.list_begun(with_acknowledged=has_room)} for lease in leases]
@@ -95,10 +92,7 @@ class Worker(Consumer):
         self.needs_resume |= bool(answer.get("resume"))
         return answer
 
-    def _encode_demand(self, ending: Lease | None, size: int) -> str:
-        return f"{self._encode_worker(sum(lease is not ending for lease in self._list_held()))}&max={size}"
-
-    def _encode_worker(self, held: int) -> str:
+    def _describe(self, held: int) -> str:
         query = {
             "worker": self._name,
             "slots": min(self._queue.concurrency, SLOTS_MAX),
