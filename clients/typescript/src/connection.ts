@@ -141,7 +141,7 @@ export class Connection {
   async send(request: Request): Promise<Answer> {
     const { address } = this;
     if (!this.endpoint.checkedAddresses.has(address)) {
-      checkVersion(address, await this.#readStatus(request.signal));
+      checkVersion(address, String(parseBody(await this.#readStatus(request.signal)).version));
       this.endpoint.checkedAddresses.add(address);
     }
     return this.#exchange(request);
@@ -192,7 +192,7 @@ export class Connection {
       if (this.#last.status < 400) {
         return answer;
       }
-      problem = parseProblem(await answer.text());
+      problem = parseBody(await answer.text());
     } catch (error) {
       request.signal?.throwIfAborted();
       throw this.#explain(error);
@@ -229,6 +229,12 @@ export class Connection {
       throw new Unavailable(`the answer has no ${field}: check that the address is that of a peer`, 0);
     }
     return parsed;
+  }
+
+  /** Like `json`, for a POST whose body is JSON too. */
+  post<T>(field: keyof T & string, json: string, request: Omit<Request, "method">): Promise<T> {
+    const headers = { "Content-Type": "application/json" };
+    return this.json<T>(field, { ...request, method: "POST", headers, body: Buffer.from(json) });
   }
 
   /** Repeats an attempt while its error is temporary, or while another peer may accept what this one refuses. */
@@ -411,7 +417,8 @@ export class Connection {
   }
 }
 
-function parseProblem(text: string): Problem {
+/** Reads a problem or a status. A proxy may answer with plain text instead. */
+function parseBody(text: string): Problem & { version?: unknown } {
   try {
     return JSON.parse(text) ?? {};
   } catch {

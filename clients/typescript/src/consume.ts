@@ -10,7 +10,7 @@ import { checkCount } from "./errors.js";
 import { reportEvent, warnOfFailure } from "./events.js";
 import { HandlerRunner } from "./handler.js";
 import type { Lease } from "./lease.js";
-import { LinkedController, pause } from "./signals.js";
+import { combineSignals, pause } from "./signals.js";
 import { type Delivery, Transaction, type TransactionFields } from "./transaction.js";
 import { Worker } from "./worker.js";
 
@@ -35,7 +35,8 @@ export interface ConsumeOptions<Source extends DatabaseSource | undefined = unde
 export class Dispatcher<Source extends DatabaseSource | undefined> {
   readonly #runner: HandlerRunner;
   readonly #size: number;
-  readonly #stop: LinkedController;
+  readonly #failure = new AbortController();
+  readonly #stopped: AbortSignal;
   readonly #worker: Worker;
   readonly #consumer: Consumer;
   readonly #errors: unknown[] = [];
@@ -58,10 +59,10 @@ export class Dispatcher<Source extends DatabaseSource | undefined> {
     }
     this.#runner = new HandlerRunner(options.handler, database);
     database?.tolerateIdleErrors();
-    this.#stop = new LinkedController([options.signal, closed]);
+    this.#stopped = combineSignals(this.#failure.signal, options.signal, closed);
     this.#size = size;
     this.#worker = new Worker(concurrency, concurrency === 1 && !parkAfter);
-    const terms = { ...options, leaseMs, signal: this.#stop.signal };
+    const terms = { ...options, leaseMs, signal: this.#stopped };
     this.#consumer = new Consumer(new CursorClient(new Connection(endpoint), cursor, terms, this.#worker));
   }
 
@@ -72,7 +73,6 @@ export class Dispatcher<Source extends DatabaseSource | undefined> {
       this.#release(lease);
     }
     await this.#awaitFewerThan(1);
-    this.#stop.release();
     await this.#consumer.close();
     if (this.#errors.length > 0) {
       throw this.#errors[0];
@@ -95,7 +95,7 @@ export class Dispatcher<Source extends DatabaseSource | undefined> {
         await setImmediate();
         turnBeganMs = performance.now();
       }
-      if (this.#stop.signal.aborted || !lease.mayBegin(index)) {
+      if (this.#stopped.aborted || !lease.mayBegin(index)) {
         break;
       }
       if (event.event === "transaction") {
@@ -134,13 +134,13 @@ export class Dispatcher<Source extends DatabaseSource | undefined> {
       lease.begun.delete(index);
       this.#worker.problem = `the database fails: ${outcome.reason}`;
       this.endpoint.warnRarely(`the database fails, and is tried again: ${outcome.reason}`);
-      await pause(backoffMs, this.#stop.signal);
+      await pause(backoffMs, this.#stopped);
     } else {
       lease.isClosed ||= this.#worker.isOrdered;
       warnOfFailure(this.cursor, [transaction], outcome.reason);
       if (!parkAfter) {
         // Without parking, the peer repeats a transaction as soon as it learns of the failure.
-        await pause(backoffMs, this.#stop.signal);
+        await pause(backoffMs, this.#stopped);
       }
       lease.results.fail(index, outcome.reason);
     }
@@ -170,6 +170,6 @@ export class Dispatcher<Source extends DatabaseSource | undefined> {
 
   #abort(error: unknown): void {
     this.#errors.push(error);
-    this.#stop.abort();
+    this.#failure.abort();
   }
 }

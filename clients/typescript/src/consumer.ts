@@ -6,7 +6,7 @@ import { type CursorClient, isFilterConflict, type Take } from "./cursor-client.
 import { Unavailable } from "./errors.js";
 import { Keeper } from "./keeper.js";
 import type { Lease } from "./lease.js";
-import { LinkedController, pause } from "./signals.js";
+import { delayAbort, pause } from "./signals.js";
 
 /** How long a consumer that ends tries to return its batches. */
 const LEAVE_PATIENCE_MS = 1_000;
@@ -45,7 +45,7 @@ export class Consumer {
     if (signal?.aborted) {
       return undefined;
     }
-    const grace = new LinkedController([signal], CANCEL_GRACE_MS);
+    using grace = delayAbort(signal, CANCEL_GRACE_MS);
     try {
       await this.#keeper?.stop(grace.signal);
       if (!this.client.worker) {
@@ -53,7 +53,6 @@ export class Consumer {
       }
       return await this.#awaitBatch({ size, untilMs, signal: grace.signal });
     } finally {
-      grace.release();
       if ([...this.#held].some((lease) => !lease.isFinished)) {
         this.#keeper = new Keeper(this.#measureIdleMs.bind(this), this.#keep.bind(this));
       }
@@ -160,7 +159,13 @@ export class Consumer {
     const { connection, worker } = this.client;
     const { signal } = wanted;
     try {
-      await this.#resume(signal);
+      if (this.#mustResume) {
+        // The peer learns which transactions the worker has begun, so that no other worker gets them.
+        for (const lost of await this.client.resume(this.#listClaimed(), signal)) {
+          this.#lose(lost);
+        }
+        this.#mustResume = false;
+      }
       let done: Lease | undefined;
       for (const lease of this.#held) {
         if (lease.isFinished && !done) {
@@ -183,16 +188,6 @@ export class Consumer {
         !!worker && error instanceof Unavailable && !connection.isThrottled && !signal?.aborted;
       throw error;
     }
-  }
-
-  /** Tells the peer which transactions the worker has begun, so that no other worker gets them. */
-  async #resume(signal: AbortSignal | undefined): Promise<void> {
-    if (this.#mustResume) {
-      for (const lost of await this.client.resume(this.#listClaimed(), signal)) {
-        this.#lose(lost);
-      }
-    }
-    this.#mustResume = false;
   }
 
   async #extend(lease: Lease, signal: AbortSignal | undefined): Promise<void> {

@@ -14,7 +14,7 @@ export async function toBody(content: unknown): Promise<Uint8Array | ReadableStr
     return content;
   }
   if (["Blob", "File", "FormData", "URLSearchParams"].includes(typeName(content))) {
-    return new Uint8Array(await new Response(content as Blob).arrayBuffer());
+    return new Response(content as Blob).bytes();
   }
   if (["Number", "BigInt", "Boolean", "String", "URL"].includes(typeName(content))) {
     return Buffer.from(String(content));
@@ -25,12 +25,9 @@ export async function toBody(content: unknown): Promise<Uint8Array | ReadableStr
   if (Readable.isDisturbed(content as Readable)) {
     throw new TypeError(READ_ALREADY);
   }
-  const parts = [];
-  for await (const part of content as AsyncIterable<unknown>) {
-    // A copy, because the source may use its buffer again.
-    parts.push(Buffer.from(toBytes(part, "a part of the body")));
-  }
-  return Buffer.concat(parts);
+  // A copy, because the source may use its buffer again.
+  const copy = (part: unknown) => Buffer.from(toBytes(part, "a part of the body"));
+  return Buffer.concat(await Array.fromAsync(content as AsyncIterable<unknown>, copy));
 }
 
 /** Locks a stream, and returns a function that reads its next part; undefined at its end. */

@@ -5,7 +5,6 @@ import { type Connection, FAILOVER_WAIT_MS } from "./connection.js";
 import { cursorPath } from "./cursor.js";
 import { Refused } from "./errors.js";
 import type { EventCallbacks, EventFields } from "./events.js";
-import type { Request } from "./exchange.js";
 import { Lease } from "./lease.js";
 import type { Worker } from "./worker.js";
 
@@ -53,8 +52,7 @@ export interface Take {
   signal?: AbortSignal | undefined;
 }
 
-/** The answer to a take. */
-interface TakeAnswer {
+export interface TakeAnswer {
   batch: string;
   acknowledged: boolean;
   /** The peer does not know a batch that the worker holds. */
@@ -136,15 +134,13 @@ export class CursorClient {
       return [];
     }
     const batches = leases.map((lease) => ({ batch: lease.terms.batch, ids: lease.closeAndListBegun() }));
-    const request: Request = {
-      method: "POST",
-      path: this.#formatPath("resume", leases.length, true),
-      headers: { "Content-Type": "application/json" },
-      body: Buffer.from(JSON.stringify({ batches })),
-      signal,
-    };
+    const request = { path: this.#formatPath("resume", leases.length, true), signal };
     try {
-      const { lost } = await this.connection.json<{ lost: string[] }>("lost", request);
+      const { lost } = await this.connection.post<{ lost: string[] }>(
+        "lost",
+        JSON.stringify({ batches }),
+        request,
+      );
       return leases.filter(({ terms }) => lost.includes(terms.batch));
     } catch (error) {
       if (error instanceof Refused && [400, 413].includes(error.status)) {

@@ -1,10 +1,7 @@
-/** Reads and moves a cursor, and lists what it can deliver. */
+/** Reads and moves a cursor. */
 
 import { type CallOptions, type Connection, PATIENCE_MS } from "./connection.js";
 import type { Request } from "./exchange.js";
-
-/** The ids of a page become parameters of a statement, and old versions of SQLite accept 999. */
-const PAGE_SIZE = 500;
 
 /** The state of a cursor, as the peer in use knows it. */
 export interface CursorInfo {
@@ -34,7 +31,7 @@ export async function readCursor(
   name: string,
   options: CallOptions,
 ): Promise<CursorInfo> {
-  return toInfo(await call(connection, "name", { method: "GET", path: cursorPath(name) }, options));
+  return toInfo(await callCursor(connection, "name", { method: "GET", path: cursorPath(name) }, options));
 }
 
 export async function moveCursor(
@@ -45,50 +42,11 @@ export async function moveCursor(
 ): Promise<CursorInfo> {
   const query = new URLSearchParams({ to: to instanceof Date ? to.toISOString() : to });
   const path = `${cursorPath(name)}/move?${query}`;
-  return toInfo(await call(connection, "name", { method: "POST", path }, options));
+  return toInfo(await callCursor(connection, "name", { method: "POST", path }, options));
 }
 
-/** The name under which `once` records a cursor, and the time within which it drops duplicates. */
-export async function readRecordTerms(
-  connection: Connection,
-  name: string,
-  options: CallOptions,
-): Promise<{ cursor: string; duplicateWindowMs: number }> {
-  type Answer = { events: unknown; cursor?: string; duplicateWindowMs?: number };
-  const request: Request = { method: "POST", path: `${cursorPath(name)}/take?wait=0ms&max=0` };
-  const { cursor = name, duplicateWindowMs = 0 } = await call<Answer>(connection, "events", request, options);
-  return { cursor, duplicateWindowMs };
-}
-
-export interface StoredTransaction {
-  id: string;
-  publishedUnixMs: number;
-}
-
-/** Lists the transactions that the peer has, in pages. A page may come twice. */
-export async function* listStored(
-  connection: Connection,
-  { patienceMs = PATIENCE_MS, signal }: CallOptions,
-): AsyncGenerator<StoredTransaction[]> {
-  type Page = { transactions: StoredTransaction[]; next: number; head: number };
-  let after = 0;
-  const readPage = () => {
-    const path = `/v1/transactions?after=${after}&limit=${PAGE_SIZE}`;
-    // A retry starts over, because it may reach another peer, which has other positions.
-    after = 0;
-    return connection.json<Page>("transactions", { method: "GET", path, signal });
-  };
-  for (;;) {
-    const { transactions, next, head } = await connection.retry({ patienceMs, signal }, readPage);
-    yield transactions;
-    if (next >= head) {
-      return;
-    }
-    after = next;
-  }
-}
-
-async function call<T = CursorInfo>(
+/** Sends a request about a cursor until a peer answers. */
+export async function callCursor<T = CursorInfo>(
   connection: Connection,
   field: NoInfer<keyof T & string>,
   request: Request,

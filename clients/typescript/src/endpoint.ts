@@ -69,9 +69,7 @@ export class Endpoint {
   }
 
   lineTo(address: string): Line {
-    const line = this.#lines.get(address) ?? new Line();
-    this.#lines.set(address, line);
-    return line;
+    return this.#lines.getOrInsertComputed(address, () => new Line());
   }
 
   createAgent(): http.Agent {

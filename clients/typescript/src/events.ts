@@ -25,10 +25,19 @@ export interface EventCallbacks {
 }
 
 /** Gives a gap or an erasure to its callback. */
-export function reportEvent(event: GapFields | ErasureFields, callbacks: EventCallbacks): Promise<void> {
-  return event.event === "erasure"
-    ? reportErasure(event, callbacks.onErasure)
-    : reportGap(parseGap(event), callbacks.onMissed);
+export async function reportEvent(
+  event: GapFields | ErasureFields,
+  callbacks: EventCallbacks,
+): Promise<void> {
+  const { onMissed, onErasure } = callbacks;
+  if (event.event !== "erasure") {
+    await reportGap(parseGap(event), onMissed);
+  } else if (onErasure) {
+    const { id, register, signer, issuedUnixMs, reason, transactions } = event;
+    await onErasure({ id, register, signer, issued: new Date(issuedUnixMs), reason, transactions });
+  } else {
+    process.emitWarning(`erasure ${event.id} is skipped: pass onErasure in all consumers of the cursor`);
+  }
 }
 
 export function warnOfFailure(cursor: string, transactions: Transaction[], reason: string): void {
@@ -36,15 +45,6 @@ export function warnOfFailure(cursor: string, transactions: Transaction[], reaso
   const shown = transactions.some((transaction) => transaction.private) ? "(private)" : reason;
   const details = `cursor ${cursor}, count ${transactions.length}, reason: ${shown}`;
   process.emitWarning(`transactions have failed, and come again: ${details}`);
-}
-
-async function reportErasure(event: ErasureFields, onErasure: EventCallbacks["onErasure"]): Promise<void> {
-  const { id, register, signer, issuedUnixMs, reason, transactions } = event;
-  if (onErasure) {
-    await onErasure({ id, register, signer, issued: new Date(issuedUnixMs), reason, transactions });
-  } else {
-    process.emitWarning(`erasure ${id} is skipped: pass onErasure in all consumers of the cursor`);
-  }
 }
 
 function parseGap(event: GapFields): Gap {

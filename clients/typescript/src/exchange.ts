@@ -118,13 +118,9 @@ export async function exchange(
   silenceMs: number,
 ): Promise<Answer> {
   const answer = await exchangeOnce(endpoint, agent, address, request, silenceMs);
-  const {
-    statusCode = 0,
-    headers: { location },
-  } = answer.message;
-  const keepsMethod = (request.method === "GET" ? [301, 302, 303, 307, 308] : [307, 308]).includes(
-    statusCode,
-  );
+  const { location } = answer.message.headers;
+  const followed = request.method === "GET" ? [301, 302, 303, 307, 308] : [307, 308];
+  const keepsMethod = followed.includes(answer.message.statusCode ?? 0);
   const { redirects = 0, headers = {} } = request;
   if (
     endpoint.tls ||

@@ -19,28 +19,17 @@ interface Question {
 export async function askHolders(
   connection: Connection,
   receipts: (Receipt | undefined)[],
-  question: Question,
+  { ack, waitMs, signal }: Question,
 ): Promise<(Receipt & HolderCount)[] | undefined> {
   if (!receipts.every((receipt) => receipt !== undefined)) {
     return undefined;
   }
-  const ids = receipts.map(({ id }) => id);
-  const counts = await countHolders(connection, ids, question).catch((error: unknown) =>
-    error instanceof Refused ? undefined : Promise.reject(error),
-  );
-  return counts?.length === ids.length
-    ? receipts.map((receipt, index) => ({ ...receipt, pending: true, ...counts[index] }))
-    : undefined;
-}
-
-async function countHolders(
-  connection: Connection,
-  ids: string[],
-  { ack, waitMs, signal }: Question,
-): Promise<HolderCount[]> {
   const path = `/v1/holders?wait=${waitMs}ms${ack === undefined ? "" : `&ack=${ack}`}`;
-  const headers = { "Content-Type": "application/json" };
-  const body = Buffer.from(JSON.stringify({ ids }));
-  const request = { method: "POST", path, headers, body, waitMs, signal } as const;
-  return (await connection.json<{ results: HolderCount[] }>("results", request)).results;
+  const json = JSON.stringify({ ids: receipts.map(({ id }) => id) });
+  const answer = await connection
+    .post<{ results: HolderCount[] }>("results", json, { path, waitMs, signal })
+    .catch((error: unknown) => (error instanceof Refused ? undefined : Promise.reject(error)));
+  return answer?.results?.length === receipts.length
+    ? receipts.map((receipt, index) => ({ ...receipt, pending: true, ...answer.results[index] }))
+    : undefined;
 }

@@ -96,21 +96,17 @@ export class LinkedPeerSearch {
   async #probe(index: number, headers: Record<string, string>): Promise<{ index: number; agent: Agent }> {
     const agent = this.target.createAgent();
     this.#probes.add(agent);
-    const timer = setTimeout(() => agent.destroy(), PROBE_TIMEOUT_MS).unref();
-    try {
-      const message = await new Promise<IncomingMessage>((resolve, reject) => {
-        https
-          .get(`${this.target.addresses[index]}/v1/status`, { agent, headers }, resolve)
-          .on("socket", (socket) => socket.unref())
-          .on("error", reject);
-      });
-      await finished(message.resume());
-      if (Number(message.statusCode) >= 300 || saysAlone(message)) {
-        throw new Error("the peer is alone, or refuses the probe");
-      }
-      return { index, agent };
-    } finally {
-      clearTimeout(timer);
+    using _timer = setTimeout(() => agent.destroy(), PROBE_TIMEOUT_MS).unref();
+    const message = await new Promise<IncomingMessage>((resolve, reject) => {
+      https
+        .get(`${this.target.addresses[index]}/v1/status`, { agent, headers }, resolve)
+        .on("socket", (socket) => socket.unref())
+        .on("error", reject);
+    });
+    await finished(message.resume());
+    if (Number(message.statusCode) >= 300 || saysAlone(message)) {
+      throw new Error("the peer is alone, or refuses the probe");
     }
+    return { index, agent };
   }
 }

@@ -3,7 +3,7 @@
 import type { CallOptions, Connection } from "./connection.js";
 import { type ConsumeOptions, Dispatcher } from "./consume.js";
 import type { Content } from "./content.js";
-import { type CursorInfo, listStored, moveCursor, readCursor, readRecordTerms } from "./cursor.js";
+import { type CursorInfo, moveCursor, readCursor } from "./cursor.js";
 import { BATCH_SIZE, type SubscribeOptions } from "./cursor-client.js";
 import { Database, type DatabaseSource } from "./database.js";
 import { DEFAULT_ADDRESS, Endpoint, type PeerOptions } from "./endpoint.js";
@@ -13,7 +13,7 @@ import { type BatchesOptions, checkOptions } from "./options.js";
 import { Pool } from "./pool.js";
 import { prune } from "./prune.js";
 import type { Receipt } from "./receipt.js";
-import { combineSignals, LinkedController } from "./signals.js";
+import { combineSignals, delayAbort } from "./signals.js";
 import { type AckOptions, type Submission, type SubmitOptions, submit, toDraft } from "./submission.js";
 import { type SubmissionResult, submitMany } from "./submit-many.js";
 import { readRuns, restartable } from "./subscription.js";
@@ -29,7 +29,7 @@ export class Peer {
   /** Apart from the submissions, because these connections follow a cursor to the peer that serves it. */
   readonly #cursorPool: Pool;
   #stop = new AbortController();
-  #graceEnded = new LinkedController([this.#stop.signal], SHUTDOWN_GRACE_MS);
+  #graceEnded = delayAbort(this.#stop.signal, SHUTDOWN_GRACE_MS);
 
   constructor(address = DEFAULT_ADDRESS, options: PeerOptions = {}) {
     checkOptions("new Peer", options);
@@ -57,7 +57,7 @@ export class Peer {
   shutdown(): void {
     this.#stop.abort(new Unavailable("the client was shut down", 0));
     this.#stop = new AbortController();
-    this.#graceEnded = new LinkedController([this.#stop.signal], SHUTDOWN_GRACE_MS);
+    this.#graceEnded = delayAbort(this.#stop.signal, SHUTDOWN_GRACE_MS);
     this.close();
   }
 
@@ -142,14 +142,8 @@ export class Peer {
     options: CallOptions = {},
   ): Promise<number> {
     checkOptions("prune", options);
-    return this.#call(this.#cursorPool, options, async (connection, linked) =>
-      prune(
-        new Database(database),
-        await readRecordTerms(connection, cursor, linked),
-        listStored(connection, linked),
-        olderThanMs,
-        linked.signal,
-      ),
+    return this.#call(this.#cursorPool, options, (connection, linked) =>
+      prune(connection, new Database(database), cursor, olderThanMs, linked),
     );
   }
 

@@ -61,11 +61,8 @@ export interface Records<T> {
 /** Finds the entries that their cursor has not processed, and records them if a database transaction is open. */
 export function recordNew<T>(database: SqlDatabase, entries: Entry<T>[]): Records<T> {
   const prepared = new Map<string, ReturnType<SqlDatabase["prepare"]>>();
-  const run = ([sql, ...parameters]: Statement) => {
-    const statement = prepared.get(sql) ?? database.prepare(sql);
-    prepared.set(sql, statement);
-    return statement.run(...parameters);
-  };
+  const run = ([sql, ...parameters]: Statement) =>
+    prepared.getOrInsertComputed(sql, () => database.prepare(sql)).run(...parameters);
   const succeeds = (sql: string) => {
     try {
       database.prepare(sql).run();

@@ -32,13 +32,8 @@ const tables = new Map<string, Promise<string>>();
 /** All requests share one reading, because a table may list thousands of sockets. */
 function readTable(name: string): Promise<string> {
   const forget = () => setTimeout(() => tables.delete(name), CHECK_INTERVAL_MS / 2).unref();
-  const table =
-    tables.get(name) ??
-    readFile(`/proc/self/net/${name}`, "latin1")
-      .catch(() => "")
-      .finally(forget);
-  tables.set(name, table);
-  return table;
+  const read = () => readFile(`/proc/self/net/${name}`, "latin1").catch(() => "");
+  return tables.getOrInsertComputed(name, () => read().finally(forget));
 }
 
 /** The bytes that the other machine has not confirmed. `resendMs` is left out while TCP backs off. */

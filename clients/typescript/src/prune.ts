@@ -1,12 +1,16 @@
 /** Deletes old records of processed transactions. The records have no time, so each call stamps those that are new. */
 
 import { setImmediate } from "node:timers/promises";
-import type { StoredTransaction } from "./cursor.js";
+import { type CallOptions, type Connection, PATIENCE_MS } from "./connection.js";
+import { callCursor, cursorPath } from "./cursor.js";
+import type { TakeAnswer } from "./cursor-client.js";
 import type { Database, Session } from "./database.js";
 import { TABLES } from "./processed.js";
 
 /** Rows that one database transaction deletes from a table, so that consumers wait only briefly. Guess. */
 const ROWS_MAX = 1_000;
+/** The ids of a page from the peer become parameters of a statement, and old versions of SQLite accept 999. */
+const PAGE_SIZE = 500;
 
 const STAMP = `INSERT INTO sorcha_processed_at (id, cursor_name, processed_ms)
   SELECT id, cursor_name, CAST(? AS BIGINT) FROM sorcha_processed_by WHERE cursor_name = ? ON CONFLICT DO NOTHING`;
@@ -29,12 +33,19 @@ const DELETE_KEYS = `DELETE FROM sorcha_processed_keys WHERE ${IS_OLD_KEY}
   AND key_hash IN (SELECT key_hash FROM sorcha_processed_keys WHERE ${IS_OLD_KEY} LIMIT ${ROWS_MAX})`;
 
 export async function prune(
+  connection: Connection,
   database: Database,
-  { cursor, duplicateWindowMs }: { cursor: string; duplicateWindowMs: number },
-  stored: AsyncIterable<StoredTransaction[]>,
+  name: string,
   olderThanMs: number,
-  signal: AbortSignal | undefined,
+  options: CallOptions,
 ): Promise<number> {
+  const take = { method: "POST", path: `${cursorPath(name)}/take?wait=0ms&max=0` } as const;
+  const { cursor = name, duplicateWindowMs = 0 } = await callCursor<TakeAnswer>(
+    connection,
+    "events",
+    take,
+    options,
+  );
   if (!Number.isFinite(olderThanMs) || olderThanMs < 2 * duplicateWindowMs) {
     throw new RangeError(
       `an age of ${olderThanMs} ms could let duplicates through: give at least ${2 * duplicateWindowMs} ms`,
@@ -51,10 +62,8 @@ export async function prune(
   if ((await database.transact((session) => session.count(FIND_OLD_STAMP, ...old, cursor))) === 0) {
     return 0;
   }
-  const oldKeys = [
-    cursor,
-    `${Math.floor((await renewStamps(database, cursor, stored, nowMs)) - olderThanMs)}`,
-  ];
+  const oldestMs = await renewStamps(connection, database, cursor, nowMs, options);
+  const oldKeys = [cursor, `${Math.floor(oldestMs - olderThanMs)}`];
   let deleted = 0;
   const deleteRecords = async (session: Session) => {
     await lockStamps(session);
@@ -67,7 +76,7 @@ export async function prune(
     do {
       // A synchronous driver would otherwise keep leases from being extended.
       await setImmediate();
-      signal?.throwIfAborted();
+      options.signal?.throwIfAborted();
     } while ((await database.transact(step)) === ROWS_MAX);
   }
   return deleted;
@@ -75,21 +84,34 @@ export async function prune(
 
 /** Restarts the age of the records whose transactions the peer has. Returns a time before their publication. */
 async function renewStamps(
+  connection: Connection,
   database: Database,
   cursor: string,
-  stored: AsyncIterable<StoredTransaction[]>,
   nowMs: number,
+  { patienceMs = PATIENCE_MS, signal }: CallOptions,
 ): Promise<number> {
+  type Page = { transactions: { id: string; publishedUnixMs: number }[]; next: number; head: number };
   let oldestMs = nowMs;
-  for await (const page of stored) {
-    const ids = page.map(({ id }) => id);
+  let after = 0;
+  const readPage = () => {
+    const path = `/v1/transactions?after=${after}&limit=${PAGE_SIZE}`;
+    // A retry starts over, because it may reach another peer, which has other positions.
+    after = 0;
+    return connection.json<Page>("transactions", { method: "GET", path, signal });
+  };
+  for (;;) {
+    const { transactions, next, head } = await connection.retry({ patienceMs, signal }, readPage);
+    const ids = transactions.map(({ id }) => id);
     const renew = (session: Session) =>
       session.count(`${RENEW} (${ids.map(() => "?")})`, `${nowMs}`, cursor, ...ids);
     if (ids.length > 0 && (await database.transact(renew)) > 0) {
-      oldestMs = Math.min(oldestMs, ...page.map(({ publishedUnixMs }) => publishedUnixMs));
+      oldestMs = Math.min(oldestMs, ...transactions.map(({ publishedUnixMs }) => publishedUnixMs));
     }
+    if (next >= head) {
+      return oldestMs;
+    }
+    after = next;
   }
-  return oldestMs;
 }
 
 /** Two calls at a time would each leave an id for the other one's cursor. Consumers do not use this table. */

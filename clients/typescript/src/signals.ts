@@ -1,34 +1,23 @@
 /** Combines and delays abort signals. */
 
+import { addAbortListener } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 
-/** A controller that also aborts `delayMs` after any of its sources. Call `release` when it is no longer needed. */
-export class LinkedController extends AbortController {
-  readonly #cleanups: (() => void)[] = [];
-
-  constructor(sources: (AbortSignal | undefined)[] = [], delayMs = 0) {
-    super();
-    for (const source of sources.filter((each) => !!each)) {
-      const abort = () => this.abort(source.reason);
-      const listener = delayMs ? () => setTimeout(abort, delayMs).unref() : abort;
-      if (source.aborted) {
-        abort();
-      }
-      source.addEventListener("abort", listener);
-      this.#cleanups.push(() => source.removeEventListener("abort", listener));
-    }
-  }
-
-  release(): void {
-    for (const cleanup of this.#cleanups.splice(0)) {
-      cleanup();
-    }
-  }
+/** A signal that aborts `delayMs` after its source does, unless it was disposed of before. */
+export function delayAbort(
+  source: AbortSignal | undefined,
+  delayMs: number,
+): { signal: AbortSignal } & Disposable {
+  const delayed = new AbortController();
+  const abort = () => delayed.abort(source?.reason);
+  const listener = source && addAbortListener(source, () => setTimeout(abort, delayMs).unref());
+  return { signal: delayed.signal, [Symbol.dispose]: () => listener?.[Symbol.dispose]() };
 }
 
-/** A signal that aborts when either given one does. */
-export function combineSignals(first: AbortSignal, second: AbortSignal | undefined): AbortSignal {
-  return second ? AbortSignal.any([first, second]) : first;
+/** A signal that aborts when any given one does. */
+export function combineSignals(first: AbortSignal, ...others: (AbortSignal | undefined)[]): AbortSignal {
+  const given = others.filter((each) => !!each);
+  return given.length > 0 ? AbortSignal.any([first, ...given]) : first;
 }
 
 /** Resolves after the time, or as soon as the signal aborts. */

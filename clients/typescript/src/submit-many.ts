@@ -266,11 +266,10 @@ class GroupSender {
   async #post(items: EncodedItem[], waitMs: number): Promise<ItemAnswer[]> {
     const { signal } = this.options;
     const path = `/v1/submissions?${new URLSearchParams(toWaitParameters(this.options, waitMs))}`;
-    const body = Buffer.from(`{"submissions":[${items.map(({ json }) => json).join(",")}]}`);
-    const headers = { "Content-Type": "application/json" };
+    const body = `{"submissions":[${items.map(({ json }) => json).join(",")}]}`;
     try {
-      const request = { method: "POST", path, headers, body, waitMs, signal } as const;
-      return (await this.connection.json<{ results: ItemAnswer[] }>("results", request)).results;
+      const request = { path, waitMs, signal };
+      return (await this.connection.post<{ results: ItemAnswer[] }>("results", body, request)).results;
     } catch (error) {
       this.#noteLostAnswer(items);
       throw error;

@@ -149,7 +149,7 @@ export class Transaction {
       this.#noteRead();
       return Buffer.from(text, "base64");
     }
-    return new Uint8Array(await new Response(await this.stream(options)).arrayBuffer());
+    return new Response(await this.stream(options)).bytes();
   }
 
   /**
