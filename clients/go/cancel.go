@@ -9,37 +9,29 @@ import (
 
 // runningCalls has the contexts of a client's calls, which Shutdown cancels.
 type runningCalls struct {
-	mutex      sync.Mutex
-	cancels    map[context.Context]context.CancelCauseFunc
+	// cancels has a context.CancelCauseFunc for each context.
+	cancels    sync.Map
 	isShutDown atomic.Bool
 }
 
 // begin returns the context of a call, and the function that ends the call.
 func (calls *runningCalls) begin(ctx context.Context) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	calls.mutex.Lock()
-	defer calls.mutex.Unlock()
+	// The call is stored first, so that a concurrent cancelAll either finds it or is noticed.
+	calls.cancels.Store(ctx, cancel)
 	if calls.isShutDown.Load() {
 		cancel(ErrShutdown)
 	}
-	if calls.cancels == nil {
-		calls.cancels = map[context.Context]context.CancelCauseFunc{}
-	}
-	calls.cancels[ctx] = cancel
 	return ctx, func() {
 		cancel(nil)
-		calls.mutex.Lock()
-		defer calls.mutex.Unlock()
-		delete(calls.cancels, ctx)
+		calls.cancels.Delete(ctx)
 	}
 }
 
 func (calls *runningCalls) cancelAll() {
-	calls.mutex.Lock()
-	defer calls.mutex.Unlock()
 	calls.isShutDown.Store(true)
-	for _, cancel := range calls.cancels {
-		cancel(ErrShutdown)
+	for _, cancel := range calls.cancels.Range {
+		cancel.(context.CancelCauseFunc)(ErrShutdown)
 	}
 }
 

@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/tls"
@@ -153,24 +154,15 @@ func (connection *connection) close() {
 
 // send makes one attempt, and returns the body of the answer if the peer accepts the request. It must be closed.
 func (connection *connection) send(ctx context.Context, what request) (io.ReadCloser, error) {
-	if err := connection.checkPeer(ctx); err != nil {
-		return nil, err
+	address := connection.address()
+	if _, isChecked := connection.client.checkedAddresses.Load(address); !isChecked {
+		status, err := connection.readStatus(ctx)
+		if err = cmp.Or(err, checkVersion(address, status)); err != nil {
+			return nil, err
+		}
+		connection.client.checkedAddresses.Store(address, true)
 	}
 	return connection.exchange(ctx, what)
-}
-
-// checkPeer reads the version of the peer, unless the client has accepted that of its address before.
-func (connection *connection) checkPeer(ctx context.Context) error {
-	address := connection.address()
-	if _, isChecked := connection.client.checkedAddresses.Load(address); isChecked {
-		return nil
-	}
-	status, err := connection.readStatus(ctx)
-	if err = cmp.Or(err, checkVersion(address, status)); err != nil {
-		return err
-	}
-	connection.client.checkedAddresses.Store(address, true)
-	return nil
 }
 
 // readStatus returns nothing if the request is refused for another reason than its token, as by a proxy.
@@ -257,12 +249,7 @@ func (connection *connection) exchange(ctx context.Context, what request) (io.Re
 
 // isTemporary says whether a later attempt may succeed: the peer is busy, stops, or has no room at the moment.
 func isTemporary(status int) bool {
-	switch status {
-	case http.StatusRequestTimeout, http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable,
-		http.StatusGatewayTimeout, http.StatusInsufficientStorage:
-		return true
-	}
-	return false
+	return isUncertain(status) || status == http.StatusRequestTimeout || status == http.StatusTooManyRequests || status == http.StatusInsufficientStorage
 }
 
 // isUncertain says that the request may have taken effect: a proxy has lost the answer, or the peer has failed or stopped during a write.
@@ -298,6 +285,16 @@ func (connection *connection) call(ctx context.Context, what request, parsed any
 		return cmp.Or[error](contextError(ctx), &UnavailableError{Reason: fmt.Sprintf("the peer's answer cannot be read: %v", err)})
 	}
 	return nil
+}
+
+// postJSON is like call, with a body that it encodes.
+func (connection *connection) postJSON(ctx context.Context, path string, wait time.Duration, body, parsed any) error {
+	encoded, err := json.Marshal(body)
+	if err != nil {
+		return err
+	}
+	post := request{method: http.MethodPost, path: path, contentType: "application/json", body: bytes.NewReader(encoded), wait: wait}
+	return connection.call(ctx, post, parsed)
 }
 
 // readJSON reads to the end, which keeps the connection alive.

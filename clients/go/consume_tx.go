@@ -27,19 +27,19 @@ func (client *Client) ConsumeTx(ctx context.Context, cursor string, database *sq
 
 // txRunner calls a handler within database transactions.
 type txRunner struct {
-	database                *sql.DB
-	handler                 TxHandler
-	hasTables, hasKeysTable atomic.Bool
+	database *sql.DB
+	handler  TxHandler
+	// preparedTables counts the tables of listTables that are known to exist.
+	preparedTables atomic.Int32
 }
 
 func (runner *txRunner) handle(ctx context.Context, transaction *Transaction) error {
-	if err := runner.prepare(ctx, &runner.hasTables, idsTable, cursorsTable); err != nil {
-		return err
-	}
-	if transaction.idempotencyHash != "" {
-		if err := runner.prepare(ctx, &runner.hasKeysTable, keysTable); err != nil {
-			return err
+	tables := listTables(Batch{transaction})
+	if runner.preparedTables.Load() < int32(len(tables)) {
+		if err := prepareTables(ctx, runner.database, tables...); err != nil {
+			return postponedError{err}
 		}
+		runner.preparedTables.Store(int32(len(tables)))
 	}
 	hasBegun := false
 	err := transact(ctx, runner.database, func(tx *sql.Tx) error {
@@ -57,17 +57,6 @@ func (runner *txRunner) handle(ctx context.Context, transaction *Transaction) er
 		return postponedError{err}
 	}
 	return err
-}
-
-func (runner *txRunner) prepare(ctx context.Context, isPrepared *atomic.Bool, tables ...table) error {
-	if isPrepared.Load() {
-		return nil
-	}
-	if err := prepareTables(ctx, runner.database, tables...); err != nil {
-		return postponedError{err}
-	}
-	isPrepared.Store(true)
-	return nil
 }
 
 // call returns nil if the work of the handler can be committed.

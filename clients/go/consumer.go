@@ -191,8 +191,16 @@ func (consumer *consumer) attempt(ctx context.Context, wanted takeRequest) (_ *l
 			consumer.mustResume = true
 		}
 	}()
-	if err := consumer.resume(ctx); err != nil {
-		return nil, err
+	if consumer.mustResume {
+		// The peer learns which transactions the worker has begun, so that no other worker gets them.
+		lost, err := consumer.sendResume(ctx, consumer.listClaimed(nil))
+		if err != nil {
+			return nil, err
+		}
+		for _, lease := range lost {
+			consumer.lose(lease)
+		}
+		consumer.mustResume = false
 	}
 	for _, lease := range slices.Clone(consumer.held) {
 		switch {
@@ -212,21 +220,6 @@ func (consumer *consumer) attempt(ctx context.Context, wanted takeRequest) (_ *l
 		return nil, nil
 	}
 	return consumer.exchange(ctx, wanted)
-}
-
-// resume tells the peer which transactions the worker has begun, so that no other worker gets them.
-func (consumer *consumer) resume(ctx context.Context) error {
-	if consumer.mustResume && consumer.worker != nil {
-		lost, err := consumer.sendResume(ctx, consumer.listClaimed(nil))
-		if err != nil {
-			return err
-		}
-		for _, lease := range lost {
-			consumer.lose(lease)
-		}
-	}
-	consumer.mustResume = false
-	return nil
 }
 
 func (consumer *consumer) extend(ctx context.Context, lease *lease) error {

@@ -1,10 +1,8 @@
 package peer
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -71,8 +69,8 @@ func newCursorClient(connection *connection, cursor string, options SubscribeOpt
 
 func (client *cursorClient) sendTake(ctx context.Context, what takeRequest) (*taken, error) {
 	connection, wait := client.connection, client.chooseWait(what)
-	if what.done != nil && what.done.hasSeveralReasons() {
-		// If the peer does not know the batch, its answer to the take says so too.
+	if what.done != nil && what.done.results.report(false).isPartial {
+		// A take carries only one reason, so an extension goes first. If the peer does not know the batch, the take says so too.
 		if _, err := what.done.extend(ctx); err != nil {
 			return nil, err
 		}
@@ -126,13 +124,9 @@ func (client *cursorClient) sendResume(ctx context.Context, leases []*lease) ([]
 		lease.close()
 		batches = append(batches, map[string]any{"batch": lease.Batch, "ids": lease.listBegunIDs()})
 	}
-	body, err := json.Marshal(map[string]any{"batches": batches})
-	if err != nil {
-		return nil, err
-	}
 	path := client.formatPath("resume", len(leases), true)
 	var answer struct{ Lost []string }
-	err = client.connection.call(ctx, request{method: http.MethodPost, path: path, contentType: "application/json", body: bytes.NewReader(body)}, &answer)
+	err := client.connection.postJSON(ctx, path, 0, map[string]any{"batches": batches}, &answer)
 	switch refused := refusalOf(err); {
 	case refused.Status == http.StatusBadRequest, refused.Status == http.StatusRequestEntityTooLarge:
 		// The worker holds more than the peer resumes.

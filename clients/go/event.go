@@ -55,14 +55,6 @@ func (answer *taken) transactions(run *delivery, from, count int) Batch {
 
 func (event *event) isTransaction() bool { return event.Event == "transaction" }
 
-// notify passes a gap or an erasure to its callback.
-func (event *event) notify(options SubscribeOptions) error {
-	if event.Event == "erasure" {
-		return reportErasure(event.erasure(), options.OnErasure)
-	}
-	return reportGap(event.gap(), options.OnMissed)
-}
-
 func (event *event) transaction(run *delivery, index int) *Transaction {
 	return &Transaction{
 		ID: event.ID, Register: event.Register, Origin: event.Origin, Published: time.UnixMilli(event.PublishedUnixMs),
@@ -81,25 +73,18 @@ func (event *event) gap() Gap {
 	}
 }
 
-func (event *event) erasure() Erasure {
-	return Erasure{
-		ID: event.ID, Register: event.Register, Signer: event.Signer, Issued: time.UnixMilli(event.IssuedUnixMs),
-		Reason: event.Reason, Transactions: event.Transactions,
-	}
-}
-
-func reportErasure(erasure Erasure, onErasure func(Erasure) error) error {
-	if onErasure == nil {
-		slog.Warn("an erasure is skipped: set OnErasure in all consumers of the cursor", "erasure", erasure.ID)
-		return nil
-	}
-	return onErasure(erasure)
-}
-
-func reportGap(gap Gap, onMissed func(Gap)) error {
-	switch {
-	case onMissed != nil:
-		onMissed(gap)
+// notify passes a gap or an erasure to its callback.
+func (event *event) notify(options SubscribeOptions) error {
+	switch gap := event.gap(); {
+	case event.Event == "erasure" && options.OnErasure != nil:
+		return options.OnErasure(Erasure{
+			ID: event.ID, Register: event.Register, Signer: event.Signer, Issued: time.UnixMilli(event.IssuedUnixMs),
+			Reason: event.Reason, Transactions: event.Transactions,
+		})
+	case event.Event == "erasure":
+		slog.Warn("an erasure is skipped: set OnErasure in all consumers of the cursor", "erasure", event.ID)
+	case options.OnMissed != nil:
+		options.OnMissed(gap)
 	case gap.Final:
 		return &MissedError{Gap: gap}
 	default:

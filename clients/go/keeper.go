@@ -45,11 +45,8 @@ func (keeper *keeper) stop(ctx context.Context) {
 		return
 	}
 	keeper.endPauses()
-	select {
-	case <-keeper.stopped:
-	case <-ctx.Done():
-	}
-	keeper.endRequests()
+	defer keeper.endRequests()
+	defer context.AfterFunc(ctx, keeper.endRequests)()
 	<-keeper.stopped
 }
 

@@ -146,9 +146,6 @@ func (lease *lease) scheduleExtension() {
 	lease.extensionDue = time.Now().Add(lease.extendPause())
 }
 
-// hasSeveralReasons says that an extension must precede the take that ends the batch, because a take carries only one reason.
-func (lease *lease) hasSeveralReasons() bool { return lease.results.report(false).isPartial }
-
 // extend makes one attempt. It returns false without an error if the peer does not know the batch.
 func (lease *lease) extend(ctx context.Context) (isHeld bool, err error) {
 	defer lease.scheduleExtension()

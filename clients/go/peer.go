@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net/url"
 	"os"
 	"strings"
@@ -236,11 +237,7 @@ func (client *Client) release(connection *connection) {
 // warnRarely logs a text unless it was logged within the warningPause.
 func (client *Client) warnRarely(text string, details ...any) {
 	client.mutex.Lock()
-	for known, at := range client.warned {
-		if time.Since(at) > warningPause {
-			delete(client.warned, known)
-		}
-	}
+	maps.DeleteFunc(client.warned, func(_ string, at time.Time) bool { return time.Since(at) > warningPause })
 	_, isRecent := client.warned[text]
 	if client.warned == nil {
 		client.warned = map[string]time.Time{}

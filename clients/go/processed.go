@@ -37,11 +37,7 @@ const (
 //
 // If you do not process all of the result, call Fail on the first that you leave out before you commit, or roll tx back.
 func (batch Batch) Once(ctx context.Context, tx *sql.Tx, placeholder string) (Batch, error) {
-	tables := []table{idsTable, cursorsTable}
-	if slices.ContainsFunc(batch, func(each *Transaction) bool { return each.idempotencyHash != "" }) {
-		tables = append(tables, keysTable)
-	}
-	if err := ensureTables(ctx, tx, tables...); err != nil {
+	if err := ensureTables(ctx, tx, listTables(batch)...); err != nil {
 		return nil, err
 	}
 	records := recorder{tx: tx, placeholder: placeholder}
@@ -61,6 +57,14 @@ func (batch Batch) Once(ctx context.Context, tx *sql.Tx, placeholder string) (Ba
 	}
 	followOnce(ctx, records, fresh)
 	return fresh, nil
+}
+
+// listTables returns the tables in which these transactions are recorded.
+func listTables(batch Batch) []table {
+	if slices.ContainsFunc(batch, func(each *Transaction) bool { return each.idempotencyHash != "" }) {
+		return []table{idsTable, cursorsTable, keysTable}
+	}
+	return []table{idsTable, cursorsTable}
 }
 
 func sortByID(batch Batch) Batch {

@@ -73,16 +73,14 @@ func (pruner *pruner) run(ctx context.Context) error {
 	if old, err := pruner.readPage(ctx, listOldStamps, []any{"", pruner.cursor, pruner.cutoffMs}); err != nil || len(old) == 0 {
 		return err
 	}
-	oldestMs, err := pruner.renewStamps(ctx)
-	if err != nil {
+	if err := pruner.renewStamps(ctx); err != nil {
 		return err
 	}
-	pruner.keyCutoffMs = pruner.cutoffMs - (pruner.nowMs - oldestMs)
 	if err := pruner.changePages(ctx, pruner.deleteIDs, listOldStamps, pruner.cursor, pruner.cutoffMs); err != nil {
 		return err
 	}
 	hasKeys := false
-	err = transact(ctx, pruner.database, func(tx *sql.Tx) error {
+	err := transact(ctx, pruner.database, func(tx *sql.Tx) error {
 		hasKeys = keysTable.exists(ctx, tx)
 		return nil
 	})
@@ -106,11 +104,11 @@ type storedPage struct {
 	Next, Head uint64
 }
 
-// renewStamps restarts the age of the records whose transactions the peer has. It returns a time before their publication.
-func (pruner *pruner) renewStamps(ctx context.Context) (int64, error) {
+// renewStamps restarts the age of the records whose transactions the peer has. It moves keyCutoffMs back by the age of the oldest.
+func (pruner *pruner) renewStamps(ctx context.Context) error {
 	connection := pruner.client.acquire()
 	defer pruner.client.release(connection)
-	oldestMs := pruner.nowMs
+	pruner.keyCutoffMs = pruner.cutoffMs
 	for after := uint64(0); ; {
 		var page storedPage
 		err := connection.retry(ctx, defaultPatience, func() error {
@@ -120,39 +118,36 @@ func (pruner *pruner) renewStamps(ctx context.Context) (int64, error) {
 			return connection.call(ctx, request{method: http.MethodGet, path: path}, &page)
 		})
 		if err != nil {
-			return 0, err
+			return err
 		}
 		if page.Transactions == nil {
-			return 0, &UnavailableError{Reason: "the answer has no transactions: check that the address is that of a peer"}
+			return &UnavailableError{Reason: "the answer has no transactions: check that the address is that of a peer"}
 		}
-		publishedMs, err := pruner.renewPage(ctx, page)
-		if oldestMs, after = min(oldestMs, publishedMs), page.Next; err != nil || after >= page.Head {
-			return oldestMs, err
+		if err := pruner.renewPage(ctx, page); err != nil || page.Next >= page.Head {
+			return err
 		}
+		after = page.Next
 	}
 }
 
-// renewPage is renewStamps for one page.
-func (pruner *pruner) renewPage(ctx context.Context, page storedPage) (int64, error) {
-	oldestMs := pruner.nowMs
+func (pruner *pruner) renewPage(ctx context.Context, page storedPage) error {
 	if len(page.Transactions) == 0 {
-		return oldestMs, nil
+		return nil
 	}
 	parameters := []any{pruner.nowMs, pruner.cursor}
+	oldestMs := pruner.nowMs
 	for _, transaction := range page.Transactions {
 		parameters = append(parameters, transaction.ID)
+		oldestMs = min(oldestMs, transaction.PublishedUnixMs)
 	}
 	statement := renewStamps + "(%s" + strings.Repeat(", %s", len(page.Transactions)-1) + ")"
-	err := transact(ctx, pruner.database, func(tx *sql.Tx) error {
+	return transact(ctx, pruner.database, func(tx *sql.Tx) error {
 		records := &recorder{tx: tx, placeholder: commonPlaceholder}
 		if records.changesRows(ctx, statement, parameters...) {
-			for _, transaction := range page.Transactions {
-				oldestMs = min(oldestMs, transaction.PublishedUnixMs)
-			}
+			pruner.keyCutoffMs = min(pruner.keyCutoffMs, pruner.cutoffMs-(pruner.nowMs-oldestMs))
 		}
 		return records.err
 	})
-	return oldestMs, err
 }
 
 // deleteIDs locks rows in the order in which consumers do, whatever the collation of the database is.

@@ -41,11 +41,7 @@ type batchResults struct {
 }
 
 func newBatchResults(count int) *batchResults {
-	results := &batchResults{events: make([]eventResult, count), progressed: time.Now()}
-	for index := range results.events {
-		results.events[index].outcome = unsettled
-	}
-	return results
+	return &batchResults{events: slices.Repeat([]eventResult{{outcome: unsettled}}, count), progressed: time.Now()}
 }
 
 // settle returns whether this is the first outcome of the event. Only that one counts.

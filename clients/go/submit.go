@@ -232,7 +232,7 @@ func (connection *connection) submit(ctx context.Context, source *source, stored
 		if answers, err := connection.askHolders(ctx, []Receipt{stored}, options, wait); err != nil {
 			return err
 		} else if answers != nil {
-			answer = answers[0]
+			answer = answers[0].submitted
 			return nil
 		}
 		if post.body, err = source.open(); err != nil {

@@ -182,14 +182,6 @@ func selectPending(group []groupItem) []groupItem {
 	return slices.DeleteFunc(slices.Clone(group), func(item groupItem) bool { return !isPending(item.result.Err) })
 }
 
-func (sender *groupSender) sendAlone(ctx context.Context, item groupItem) {
-	earlier := *item.result
-	if item.result.Err = sender.outage; sender.outage == nil {
-		item.result.Receipt, item.result.Err = sender.connection.submitBody(ctx, bytes.NewReader(item.body), item.options, earlier)
-		sender.noteError(item.result.Err)
-	}
-}
-
 func (sender *groupSender) noteError(err error) {
 	if err != nil && !isPending(err) && refusalOf(err).Status == 0 {
 		sender.outage = err
@@ -201,7 +193,7 @@ func (sender *groupSender) flush(ctx context.Context) {
 	connection := sender.connection
 	connection.hasLostAnswer = false
 	defer func() { sender.group, sender.groupBytes = nil, 0 }()
-	for left := cmp.Or(max(sender.options.Wait, 0), defaultWait); left > 0 && len(sender.group) > 0; {
+	for left := sender.options.Wait; left > 0 && len(sender.group) > 0; {
 		if sender.outage != nil || sender.group[0].encoded == nil {
 			sender.sendEach(ctx, left)
 			return
@@ -231,7 +223,11 @@ func (sender *groupSender) sendEach(ctx context.Context, wait time.Duration) {
 	for _, item := range sender.group {
 		earlier := *item.result
 		item.options.Wait = wait
-		if sender.sendAlone(ctx, item); item.result.ID == "" && isPending(earlier.Err) {
+		if item.result.Err = sender.outage; sender.outage == nil {
+			item.result.Receipt, item.result.Err = connection.submitBody(ctx, bytes.NewReader(item.body), item.options, earlier)
+			sender.noteError(item.result.Err)
+		}
+		if item.result.ID == "" && isPending(earlier.Err) {
 			*item.result = earlier
 		}
 		connection.hasLostAnswer = hasLostAnswer
@@ -263,11 +259,7 @@ func (sender *groupSender) send(ctx context.Context, wait time.Duration) error {
 	if counted, err := sender.connection.askHolders(ctx, stored, sender.options, wait); err != nil {
 		return err
 	} else if counted != nil {
-		answers := make([]itemAnswer, len(counted))
-		for index := range counted {
-			answers[index].submitted = counted[index]
-		}
-		return sender.storeResults(answers)
+		return sender.storeResults(counted)
 	}
 	body := append(make([]byte, 0, sender.groupBytes), `{"submissions":[`...)
 	for _, item := range sender.group {

@@ -13,9 +13,7 @@ const minorVersionMin = 4
 // because a proxy may hide the peer's status.
 func checkVersion(address string, status []byte) error {
 	var fields struct{ Version string }
-	if json.Unmarshal(status, &fields) != nil {
-		return nil
-	}
+	_ = json.Unmarshal(status, &fields)
 	var minor int
 	if _, err := fmt.Sscanf(fields.Version, "0.%d.", &minor); err != nil || minor >= minorVersionMin {
 		return nil

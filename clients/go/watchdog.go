@@ -59,10 +59,7 @@ func (watchdog *watchdog) noteSocket(got httptrace.GotConnInfo) {
 
 func (watchdog *watchdog) pause() { watchdog.waitingSince.Store(nil) }
 
-func (watchdog *watchdog) resume() {
-	now := time.Now()
-	watchdog.waitingSince.Store(&now)
-}
+func (watchdog *watchdog) resume() { watchdog.waitingSince.Store(new(time.Now())) }
 
 func (watchdog *watchdog) stop() {
 	watchdog.timer.Stop()

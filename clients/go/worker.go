@@ -38,8 +38,7 @@ func newWorker(concurrency int) *worker {
 	return &worker{name: name, slots: make(semaphore, concurrency)}
 }
 
-// isConcurrent is false for nil.
-func (worker *worker) isConcurrent() bool { return worker != nil && cap(worker.slots) > 1 }
+func (worker *worker) isConcurrent() bool { return cap(worker.slots) > 1 }
 
 // setProblem records why the worker cannot begin any work. An empty text ends the problem.
 func (worker *worker) setProblem(problem string) {
