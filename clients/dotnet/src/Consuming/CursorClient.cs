@@ -1,4 +1,3 @@
-using System.Text.Json;
 using System.Web;
 
 namespace Sorcha.PeerNetwork;
@@ -52,10 +51,10 @@ internal sealed class CursorClient(Connection connection, string cursor, Subscri
     public async Task<List<Lease>> ResumeAsync(List<Lease> leases, CancellationToken cancellation)
     {
         var begun = new BegunBatches([.. leases.Select(lease => lease.CloseAndListBegun())]);
-        using var body = new MemoryStream(JsonSerializer.SerializeToUtf8Bytes(begun, Answers.Default.BegunBatches));
+        var body = Source.FromJson(begun, Answers.Default.BegunBatches);
         try
         {
-            var post = new Request(HttpMethod.Post, FormatPath("resume", leases.Count, wantsEvents: true), Body: new Source(body, "application/json"));
+            var post = new Request(HttpMethod.Post, FormatPath("resume", leases.Count, wantsEvents: true), Body: body);
             var answer = await connection.CallAsync(post, Answers.Default.Resumption, cancellation).ConfigureAwait(false);
             return leases.FindAll(lease => answer.Lost.Contains(lease.Name));
         }

@@ -13,7 +13,6 @@ internal sealed class Dispatcher : IDisposable
     private readonly ConsumeOptions options;
     private readonly CancellationTokenSource stopping;
     private readonly Connection connection;
-    private readonly Notices notices;
     private readonly Worker worker;
     private readonly Consumer consumer;
     private readonly SemaphoreSlim slots;
@@ -30,7 +29,6 @@ internal sealed class Dispatcher : IDisposable
         this.options = options;
         this.stopping = stopping;
         connection = new Connection(endpoint);
-        notices = new Notices(endpoint, subscription);
         slots = new SemaphoreSlim(options.Concurrency);
         worker = new Worker(options, () => slots.CurrentCount);
         consumer = new Consumer(new CursorClient(connection, cursor, subscription, worker));
@@ -106,19 +104,17 @@ internal sealed class Dispatcher : IDisposable
             }
             if (!fields.IsTransaction)
             {
-                await notices.NotifyAsync(lease, index, stopping.Token).ConfigureAwait(false);
+                await Notices.NotifyAsync(lease, index, stopping.Token).ConfigureAwait(false);
+                continue;
+            }
+            await slots.WaitAsync(stopping.Token).ConfigureAwait(false);
+            if (options.Concurrency == 1)
+            {
+                await HandleAsync(lease, index).ConfigureAwait(false);
             }
             else
             {
-                await slots.WaitAsync(stopping.Token).ConfigureAwait(false);
-                if (options.Concurrency == 1)
-                {
-                    await HandleAsync(lease, index).ConfigureAwait(false);
-                }
-                else
-                {
-                    handlers.Add(StopOnErrorAsync(Task.Run(() => HandleAsync(lease, index))));
-                }
+                handlers.Add(StopOnErrorAsync(Task.Run(() => HandleAsync(lease, index))));
             }
         }
     }

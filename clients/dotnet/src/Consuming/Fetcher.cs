@@ -11,10 +11,9 @@ internal sealed class Fetcher(Pool pool, string cursor, FetchOptions options, Ca
         ArgumentOutOfRangeException.ThrowIfLessThan(timeout, TimeSpan.Zero);
         var subscription = options.ToSubscribeOptions();
         var consumer = new Consumer(new CursorClient(pool.Acquire(), cursor, subscription));
-        var notices = new Notices(consumer.Connection.Endpoint, subscription);
         try
         {
-            if (await PollAsync(consumer, notices, timeout, cancellation).ConfigureAwait(false) is var (lease, start))
+            if (await PollAsync(consumer, timeout, cancellation).ConfigureAwait(false) is var (lease, start))
             {
                 return new FetchedBatch(new FetchDelivery(lease, start, () => CloseAsync(consumer, isUsable: true), clientClosed));
             }
@@ -33,7 +32,7 @@ internal sealed class Fetcher(Pool pool, string cursor, FetchOptions options, Ca
     }
 
     /// <summary>Returns a lease and the index of its first transaction, after it has handled the gaps and erasures before that.</summary>
-    private async Task<(Lease Lease, int Start)?> PollAsync(Consumer consumer, Notices notices, TimeSpan timeout, CancellationToken cancellation)
+    private async Task<(Lease Lease, int Start)?> PollAsync(Consumer consumer, TimeSpan timeout, CancellationToken cancellation)
     {
         var began = Stopwatch.GetTimestamp();
         while (await consumer.TakeAsync(options.Size, timeout - Stopwatch.GetElapsedTime(began), cancellation).ConfigureAwait(false) is { } lease)
@@ -45,7 +44,7 @@ internal sealed class Fetcher(Pool pool, string cursor, FetchOptions options, Ca
                 {
                     return (lease, index);
                 }
-                await notices.NotifyAsync(lease, index, cancellation).ConfigureAwait(false);
+                await Notices.NotifyAsync(lease, index, cancellation).ConfigureAwait(false);
             }
         }
         return null;

@@ -28,6 +28,8 @@ internal sealed class Lease(Connection connection, string cursor, Taken taken, S
 
     public Endpoint Endpoint => connection.Endpoint;
 
+    public SubscribeOptions Options => options;
+
     /// <summary>That of the peer that delivered the batch.</summary>
     public string Address { get; } = connection.Route.Address;
 

@@ -1,34 +1,35 @@
 namespace Sorcha.PeerNetwork;
 
 /// <summary>Gives the gaps and erasures of a batch to the program's callbacks.</summary>
-internal sealed class Notices(Endpoint endpoint, SubscribeOptions options)
+internal static class Notices
 {
-    /// <summary>Gives a gap or an erasure to its callback, and then marks it as processed.</summary>
-    public async Task NotifyAsync(Lease held, int index, CancellationToken cancellation)
+    /// <summary>Marks the event as processed once its callback has returned.</summary>
+    public static async Task NotifyAsync(Lease lease, int index, CancellationToken cancellation)
     {
-        var fields = held.Events[index];
-        await (fields.Event == "erasure" ? ReportErasureAsync(fields, cancellation) : ReportGapAsync(fields, cancellation)).ConfigureAwait(false);
-        held.Results.Ack(index);
-    }
-
-    private async Task ReportErasureAsync(TakenEvent fields, CancellationToken cancellation)
-    {
-        if (options.OnErasure is not { } onErasure)
+        var fields = lease.Events[index];
+        if (fields.Event != "erasure")
         {
-            endpoint.Warn($"erasure {fields.Id} is skipped: set OnErasure in all consumers of the cursor");
-            return;
+            await ReportGapAsync(lease, fields, cancellation).ConfigureAwait(false);
         }
-        var issued = DateTimeOffset.FromUnixTimeMilliseconds(fields.IssuedUnixMs);
-        var erasure = new Erasure(fields.Id, fields.Register, fields.Signer, issued, fields.Reason, fields.Transactions);
-        await onErasure(erasure, cancellation).ConfigureAwait(false);
+        else if (lease.Options.OnErasure is { } onErasure)
+        {
+            var issued = DateTimeOffset.FromUnixTimeMilliseconds(fields.IssuedUnixMs);
+            var erasure = new Erasure(fields.Id, fields.Register, fields.Signer, issued, fields.Reason, fields.Transactions);
+            await onErasure(erasure, cancellation).ConfigureAwait(false);
+        }
+        else
+        {
+            lease.Endpoint.Warn($"erasure {fields.Id} is skipped: set OnErasure in all consumers of the cursor");
+        }
+        lease.Results.Ack(index);
     }
 
-    private async Task ReportGapAsync(TakenEvent missing, CancellationToken cancellation)
+    private static async Task ReportGapAsync(Lease lease, TakenEvent missing, CancellationToken cancellation)
     {
         var gap = missing.Event == "gap"
             ? new Gap(missing.From, missing.To, Final: true) { Reason = missing.Reason is "" ? null : missing.Reason }
             : new Gap(missing.FromSequence, missing.ToSequence, missing.Removed, missing.Origin, missing.Register is "" ? null : missing.Register);
-        if (options.OnMissed is { } onMissed)
+        if (lease.Options.OnMissed is { } onMissed)
         {
             await onMissed(gap, cancellation).ConfigureAwait(false);
         }
@@ -38,7 +39,7 @@ internal sealed class Notices(Endpoint endpoint, SubscribeOptions options)
         }
         else
         {
-            endpoint.Warn($"delayed, and perhaps lost: numbers {gap.First} to {gap.Last} of {gap.Origin}");
+            lease.Endpoint.Warn($"delayed, and perhaps lost: numbers {gap.First} to {gap.Last} of {gap.Origin}");
         }
     }
 }

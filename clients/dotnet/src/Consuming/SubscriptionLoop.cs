@@ -6,7 +6,6 @@ namespace Sorcha.PeerNetwork;
 internal sealed class SubscriptionLoop(Connection connection, string cursor, SubscribeOptions options)
 {
     private readonly Consumer consumer = new(new CursorClient(connection, cursor, options));
-    private readonly Notices notices = new(connection.Endpoint, options);
 
     /// <summary>Takes batches of at most <paramref name="size"/>, and yields runs of at most <paramref name="runMax"/> transactions.</summary>
     public async IAsyncEnumerable<Batch> RunAsync(int size, int runMax, [EnumeratorCancellation] CancellationToken cancellation)
@@ -33,7 +32,7 @@ internal sealed class SubscriptionLoop(Connection connection, string cursor, Sub
         {
             if (!lease.Events[next].IsTransaction)
             {
-                await notices.NotifyAsync(lease, next++, cancellation).ConfigureAwait(false);
+                await Notices.NotifyAsync(lease, next++, cancellation).ConfigureAwait(false);
                 continue;
             }
             var delivery = new LoopDelivery(lease);

@@ -1,5 +1,3 @@
-using System.Text.Json;
-
 namespace Sorcha.PeerNetwork;
 
 /// <summary>Sends many transactions in order, in chunks of one request each. All are stored before the first one waits for holders.</summary>
@@ -67,33 +65,6 @@ internal sealed class BulkSubmitter(Connection connection, SubmitManyOptions opt
             }
             yield return items[start..end];
         }
-    }
-
-    private static Source Encode(List<Item> items)
-    {
-        var stream = new MemoryStream();
-        using (var json = new Utf8JsonWriter(stream))
-        {
-            json.WriteStartObject();
-            json.WriteStartArray("submissions");
-            foreach (var (body, state) in items)
-            {
-                json.WriteStartObject();
-                json.WriteString("register", state.Register);
-                json.WriteBase64String("body", body);
-                // A single submission has its key in an HTTP header, which drops the spaces around it.
-                json.WriteString("key", state.Key.Trim());
-                json.WriteBoolean("private", state.IsPrivate);
-                json.WriteStartObject("headers");
-                Array.ForEach(state.Headers, header => json.WriteString(header.Key, header.Value));
-                json.WriteEndObject();
-                json.WriteEndObject();
-            }
-            json.WriteEndArray();
-            json.WriteEndObject();
-        }
-        stream.Position = 0;
-        return new Source(stream, "application/json");
     }
 
     /// <summary>Gives another peer the earlier submissions before it gets the current one.</summary>
@@ -206,16 +177,14 @@ internal sealed class BulkSubmitter(Connection connection, SubmitManyOptions opt
     /// <summary>Returns the submissions to send again. If that is all of them, it throws, so that the connection pauses or fails over.</summary>
     private async Task<List<Item>> AttemptAsync(List<Item> items, TimeSpan wait, CancellationToken cancellation)
     {
-        if (await submitter.AskHoldersAsync(items.ConvertAll(item => item.State), wait, cancellation).ConfigureAwait(false) is { } counted)
+        var states = items.ConvertAll(item => item.State);
+        if (await submitter.TryAskHoldersAsync(states, wait, cancellation).ConfigureAwait(false))
         {
-            foreach (var (item, answer) in items.Zip(counted))
-            {
-                submitter.Record(item.State, answer);
-            }
             return [];
         }
-        var request = new Request(HttpMethod.Post, $"/v1/submissions?{submitter.FormatAck(wait)}", wait, Encode(items));
-        var results = await CallAsync(items, request, cancellation).ConfigureAwait(false);
+        var body = Source.FromJson(new SubmissionList(items.ConvertAll(item => item.ToFields())), Answers.Default.SubmissionList);
+        var request = new Request(HttpMethod.Post, $"/v1/submissions?{submitter.FormatAck(wait)}", wait, body);
+        var results = (await submitter.PostAsync(states, request, Answers.Default.SubmittedItems, cancellation).ConfigureAwait(false)).Results;
         if (results?.Length != items.Count || results.Any(result => result is null or { Status: < 400, Id: null }))
         {
             items.ForEach(item => item.State.MayBeStored = true);
@@ -244,23 +213,13 @@ internal sealed class BulkSubmitter(Connection connection, SubmitManyOptions opt
         return again.Count < items.Count ? again : throw errors.Find(error => error is UnavailableException) ?? errors[0];
     }
 
-    private async Task<SubmittedItem[]?> CallAsync(List<Item> items, Request request, CancellationToken cancellation)
-    {
-        try
-        {
-            return (await connection.CallAsync(request, Answers.Default.SubmittedItems, cancellation).ConfigureAwait(false)).Results;
-        }
-        catch (UnavailableException error)
-        {
-            items.ForEach(item => item.State.MayBeStored |= error.MayHaveTakenEffect);
-            throw;
-        }
-    }
-
     private sealed record Item(byte[] Body, SubmissionState State)
     {
         /// <summary>An upper bound: an escaped character takes 6 bytes, and the names of the fields less than 100.</summary>
         public long JsonBytesMax { get; } = 100 + (4L * Body.Length / 3)
             + (6L * (State.Register.Length + State.Key.Length + State.Headers.Sum(header => 1 + header.Key.Length + (header.Value?.Length ?? 0))));
+
+        /// <summary>A single submission has its key in an HTTP header, which drops the spaces around it.</summary>
+        public SubmissionFields ToFields() => new(State.Register, Body, State.Key.Trim(), State.IsPrivate, new(State.Headers));
     }
 }

@@ -1,3 +1,5 @@
+using System.Text.Json.Serialization.Metadata;
+
 namespace Sorcha.PeerNetwork;
 
 /// <summary>Sends one transaction until a peer has it, and waits for its holders.</summary>
@@ -21,10 +23,8 @@ internal sealed class Submitter(Connection connection, SubmitManyOptions options
             var request = new Request(HttpMethod.Post, $"{path}&{FormatAck(wait)}{headers}", wait, source, item.Key);
             try
             {
-                var answer = await connection
-                    .RetryAsync(options.Patience, () => AttemptAsync(item, request, cancellation), cancellation, source.CanRepeat)
+                await connection.RetryAsync(options.Patience, () => AttemptAsync(item, request, cancellation), cancellation, source.CanRepeat)
                     .ConfigureAwait(false);
-                Record(item, answer);
             }
             catch (PeerException error) when (error is RefusedException or CertificateException)
             {
@@ -60,9 +60,51 @@ internal sealed class Submitter(Connection connection, SubmitManyOptions options
         var holders => $"&ack={holders}",
     };
 
-    /// <summary>See <see cref="HolderQuery.AskAsync"/>.</summary>
-    public Task<Submitted[]?> AskHoldersAsync(List<SubmissionState> items, TimeSpan wait, CancellationToken cancellation) =>
-        new HolderQuery(connection, FormatAck(wait), wait).AskAsync(items, cancellation);
+    /// <summary>
+    /// Waits for the holders of stored transactions by their ids, so that no body is sent again, and records the results. Returns false if
+    /// the transactions must be submitted, because one has no receipt yet or this peer cannot tell.
+    /// </summary>
+    public async Task<bool> TryAskHoldersAsync(List<SubmissionState> items, TimeSpan wait, CancellationToken cancellation)
+    {
+        List<Receipt> receipts = [.. items.Select(item => item.Receipt).OfType<Receipt>()];
+        if (receipts.Count < items.Count)
+        {
+            return false;
+        }
+        var ids = Source.FromJson(new IdList(receipts.ConvertAll(receipt => receipt.Id)), Answers.Default.IdList);
+        try
+        {
+            var request = new Request(HttpMethod.Post, $"/v1/holders?{FormatAck(wait)}", wait, ids);
+            var counts = (await connection.CallAsync(request, Answers.Default.HolderCounts, cancellation).ConfigureAwait(false)).Results;
+            if (counts?.Length != items.Count)
+            {
+                return false;
+            }
+            foreach (var (item, receipt, count) in items.Zip(receipts, counts))
+            {
+                Record(item, receipt with { Holders = count.Holders }, count.Pending);
+            }
+            return true;
+        }
+        catch (RefusedException)
+        {
+            return false;
+        }
+    }
+
+    /// <summary>Makes one attempt, and notes if it may have stored the submissions without an answer.</summary>
+    public async Task<T> PostAsync<T>(List<SubmissionState> items, Request request, JsonTypeInfo<T> type, CancellationToken cancellation)
+    {
+        try
+        {
+            return await connection.CallAsync(request, type, cancellation).ConfigureAwait(false);
+        }
+        catch (UnavailableException error)
+        {
+            items.ForEach(item => item.MayBeStored |= error.MayHaveTakenEffect);
+            throw;
+        }
+    }
 
     public void Record(SubmissionState item, Submitted answer)
     {
@@ -78,24 +120,21 @@ internal sealed class Submitter(Connection connection, SubmitManyOptions options
         {
             connection.Endpoint.Warn(answer.Warning);
         }
-        item.Receipt = new Receipt(answer.Id, answer.Private, earlier?.Duplicate ?? answer.Duplicate, answer.Holders);
-        item.Error = answer.Pending ? new PendingException(item.Receipt, options.Ack ?? 1, item.Key, Outside) : null;
+        Record(item, new Receipt(answer.Id, answer.Private, earlier?.Duplicate ?? answer.Duplicate, answer.Holders), answer.Pending);
     }
 
-    private async Task<Submitted> AttemptAsync(SubmissionState item, Request request, CancellationToken cancellation)
+    private void Record(SubmissionState item, Receipt receipt, bool isPending)
     {
-        if (item.Receipt is not null && await AskHoldersAsync([item], request.Wait, cancellation).ConfigureAwait(false) is [var counted])
+        item.Receipt = receipt;
+        item.Error = isPending ? new PendingException(receipt, options.Ack ?? 1, item.Key, Outside) : null;
+    }
+
+    private async Task<SubmissionState> AttemptAsync(SubmissionState item, Request request, CancellationToken cancellation)
+    {
+        if (!await TryAskHoldersAsync([item], request.Wait, cancellation).ConfigureAwait(false))
         {
-            return counted;
+            Record(item, await PostAsync([item], request, Answers.Default.Submitted, cancellation).ConfigureAwait(false));
         }
-        try
-        {
-            return await connection.CallAsync(request, Answers.Default.Submitted, cancellation).ConfigureAwait(false);
-        }
-        catch (UnavailableException error)
-        {
-            item.MayBeStored |= error.MayHaveTakenEffect;
-            throw;
-        }
+        return item;
     }
 }

@@ -3,7 +3,7 @@ using System.Text.Json.Serialization;
 
 namespace Sorcha.PeerNetwork;
 
-// The JSON of the peer's answers. An answer without a required field is not a peer's.
+// The JSON of requests and of the peer's answers. An answer without a required field is not a peer's.
 
 internal sealed record Problem(string? Detail, string? Peer, string? Field, bool InUse);
 
@@ -15,12 +15,18 @@ internal sealed record Submitted(
     [property: JsonRequired] string Id, bool? Private, bool Duplicate, int Holders, bool Pending, string? Warning, string? OtherRegister,
     bool OtherBody);
 
+internal sealed record SubmissionFields(string Register, byte[] Body, string Key, bool Private, Dictionary<string, string> Headers);
+
+internal sealed record SubmissionList(List<SubmissionFields> Submissions);
+
 /// <summary>The result of one of many submissions: the fields of <see cref="Submitted"/> or those of a <see cref="Problem"/>.</summary>
 internal sealed record SubmittedItem(
     [property: JsonRequired] int Status, string? Id, bool? Private, bool Duplicate, int Holders, bool Pending, string? Warning,
     string? OtherRegister, bool OtherBody, string? Detail, string? Field);
 
 internal sealed record SubmittedItems([property: JsonRequired] SubmittedItem[] Results);
+
+internal sealed record IdList(List<string> Ids);
 
 internal sealed record HolderCount([property: JsonRequired] int Holders, bool Pending);
 
@@ -60,7 +66,9 @@ internal sealed record TakenEvent(
 [JsonSerializable(typeof(PeerStatus))]
 [JsonSerializable(typeof(Extension))]
 [JsonSerializable(typeof(Submitted))]
+[JsonSerializable(typeof(SubmissionList))]
 [JsonSerializable(typeof(SubmittedItems))]
+[JsonSerializable(typeof(IdList))]
 [JsonSerializable(typeof(HolderCounts))]
 [JsonSerializable(typeof(CursorState))]
 [JsonSerializable(typeof(StoredPage))]

@@ -17,7 +17,7 @@ internal sealed class Connection(Endpoint endpoint, string? address = null) : ID
 
     public Endpoint Endpoint => endpoint;
 
-    public Route Route { get; private set; } = new(endpoint, address);
+    public Route Route { get; } = new(endpoint, address);
 
     /// <summary>Set by a worker. Says whether it has a batch to resume.</summary>
     public Func<bool>? HoldsBatch { get; set; }
@@ -101,7 +101,12 @@ internal sealed class Connection(Endpoint endpoint, string? address = null) : ID
             catch (UnavailableException error)
             {
                 unfit.NoteOutage(error, Route.Address);
-                var (pause, left) = (Recover(error), patience - Stopwatch.GetElapsedTime(first));
+                var (pause, reconnects) = Route.Recover(error, HoldsBatch?.Invoke() == true);
+                if (reconnects)
+                {
+                    Dispose();
+                }
+                var left = patience - Stopwatch.GetElapsedTime(first);
                 if (left <= TimeSpan.Zero || canRepeat?.Invoke() == false)
                 {
                     throw unfit.ChooseError(error);
@@ -114,17 +119,6 @@ internal sealed class Connection(Endpoint endpoint, string? address = null) : ID
                 throw;
             }
         }
-    }
-
-    /// <summary>Chooses the peer of the next attempt, and returns the pause before it.</summary>
-    public TimeSpan Recover(UnavailableException error)
-    {
-        var (pause, reconnects) = Route.Recover(error, HoldsBatch?.Invoke() == true);
-        if (reconnects)
-        {
-            Dispose();
-        }
-        return pause;
     }
 
     /// <summary>Returns whether this peer is alone and a linked one is ready for <see cref="MoveToLinkedPeer"/>.</summary>

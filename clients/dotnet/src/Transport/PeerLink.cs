@@ -84,7 +84,8 @@ internal sealed class PeerLink(Endpoint endpoint, string address) : IDisposable
         {
             return answer;
         }
-        var problem = await ReadProblemAsync(answer, cancellation).ConfigureAwait(false);
+        using var refusal = answer;
+        var problem = await ReadProblemAsync(refusal, cancellation).ConfigureAwait(false);
         var reason = problem?.Detail ?? $"{status} {response.ReasonPhrase}";
         throw status == 421 && endpoint.IsSecure
             ? new UnavailableException(reason) { Status = status, ServedBy = problem?.Peer, IsInUse = problem?.InUse == true }
@@ -100,10 +101,6 @@ internal sealed class PeerLink(Endpoint endpoint, string address) : IDisposable
         catch (Exception error) when (error is IOException or JsonException)
         {
             return null;
-        }
-        finally
-        {
-            answer.Dispose();
         }
     }
 

@@ -1,6 +1,8 @@
 using System.Buffers;
 using System.Net;
 using System.Runtime.ExceptionServices;
+using System.Text.Json;
+using System.Text.Json.Serialization.Metadata;
 
 namespace Sorcha.PeerNetwork;
 
@@ -27,9 +29,12 @@ internal sealed class Source(Stream body, string contentType = "application/octe
         _ => new Source(body),
     };
 
+    public static Source FromJson<T>(T value, JsonTypeInfo<T> type) =>
+        new(new MemoryStream(JsonSerializer.SerializeToUtf8Bytes(value, type)), "application/json");
+
     public static ArgumentNullException NullBody(string parameter) => new(parameter, "the body is null: submit a string, a byte[] or a Stream");
 
-    /// <summary>Lets the caller's next attempt send the whole body.</summary>
+    /// <summary>Lets the next attempt, also one of the caller, send the whole body.</summary>
     public void Rewind()
     {
         if (body.CanSeek)
@@ -50,10 +55,7 @@ internal sealed class Source(Stream body, string contentType = "application/octe
     private async Task CopyAsync(Stream socket, Watchdog watchdog, CancellationToken cancellation)
     {
         isBegun = true;
-        if (body.CanSeek)
-        {
-            body.Position = begin;
-        }
+        Rewind();
         var part = ArrayPool<byte>.Shared.Rent(PartBytes);
         var written = 0L;
         for (var count = -1; count != 0;)
