@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
@@ -16,6 +16,7 @@ use serde_json::{Value, json};
 use sorcha_e2e::apiserver::{self, ApiServer, With};
 use sorcha_e2e::audit::{Audit, Request};
 use sorcha_e2e::chart::{self, RELEASE, Start};
+use sorcha_e2e::files::repository;
 use sorcha_e2e::operator::{Operator, Setup};
 use sorcha_e2e::ports::free_ports;
 use sorcha_e2e::rest::{Rest, path};
@@ -179,8 +180,7 @@ struct Latency {
 fn server(assets: &Path) -> anyhow::Result<(ApiServer, Rest)> {
     let server = ApiServer::start(assets, With { audit: true, controllers: false })?;
     let rest = server.rest()?;
-    let file = PathBuf::from(env!("CARGO_MANIFEST_DIR"))
-        .join("../../crds/generated/sorchapeernetworks.sorcha.org.yaml");
+    let file = repository("crds/generated/sorchapeernetworks.sorcha.org.yaml");
     server.kubectl(&["apply", "--server-side", "--filename", &file.to_string_lossy()])?.ok()?;
     let networks = path("sorchapeernetworks", "", "");
     wait::until("the definition is served", LIMIT, || rest.list(&networks).ok().map(drop))?;

@@ -14,6 +14,7 @@ use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use sha2::{Digest as _, Sha256};
 
 use crate::audit::{self, Audit};
+use crate::files::last_lines;
 use crate::ports::free_ports;
 use crate::programs::{self, ProgramOutput};
 use crate::rest::Rest;
@@ -263,9 +264,7 @@ impl ApiServer {
 
     /// The last ten lines of a program's log.
     fn log_of(&self, name: &str) -> String {
-        let log = std::fs::read_to_string(self.path(&format!("{name}.log"))).unwrap_or_default();
-        let lines: Vec<&str> = log.lines().collect();
-        lines[lines.len().saturating_sub(10)..].join("\n")
+        last_lines(&std::fs::read_to_string(self.path(&format!("{name}.log"))).unwrap_or_default(), 10)
     }
 
     /// Writes a server certificate, a token for the tests, and a kubeconfig that uses both.
@@ -315,18 +314,7 @@ impl ApiServer {
 
     /// Runs `kubectl ARGS -f -` with a manifest.
     pub fn kubectl_with(&self, args: &[&str], manifest: &str) -> anyhow::Result<ProgramOutput> {
-        let mut kubectl = self
-            .command(args)
-            .args(["-f", "-"])
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .context("kubectl could not be started")?;
-        let mut input = kubectl.stdin.take().context("its input is piped")?;
-        input.write_all(manifest.as_bytes())?;
-        drop(input);
-        Ok(kubectl.wait_with_output()?.into())
+        programs::run_with_input(self.command(args).args(["-f", "-"]), manifest)
     }
 
     fn command(&self, args: &[&str]) -> Command {

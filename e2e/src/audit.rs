@@ -48,7 +48,6 @@ pub struct Request {
     pub uri: String,
     /// HTTP status; 0 if none was sent.
     pub code: u16,
-    /// Whether authorization denied the request.
     pub is_denied: bool,
     /// When the server received it.
     pub received: Timestamp,
@@ -161,7 +160,6 @@ impl Audit {
 /// A request rate, counted per second.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Rate {
-    /// Number of requests.
     pub total: usize,
     /// Requests in the busiest second.
     pub peak: usize,

@@ -31,12 +31,14 @@ pub struct Browser {
 }
 
 impl Browser {
-    /// Starts a browser. Returns `None` if ChromeDriver cannot be started.
-    pub fn start(width: u32, height: u32) -> anyhow::Result<Option<Self>> {
+    /// Starts a browser. The inner error says that ChromeDriver is missing.
+    pub fn start(width: u32, height: u32) -> anyhow::Result<Result<Self, &'static str>> {
         let [port, ..] = free_ports()?;
         let mut driver = Command::new("chromedriver");
         driver.arg(format!("--port={port}")).stdout(Stdio::null()).stderr(Stdio::null());
-        let Ok(driver) = driver.spawn() else { return Ok(None) };
+        let Ok(driver) = driver.spawn() else {
+            return Ok(Err("ChromeDriver is not installed (`apt-get install chromium-driver`)"));
+        };
         let mut browser = Self { driver, address: format!("127.0.0.1:{port}"), session: String::new() };
         wait::until("ChromeDriver", PATIENCE, || browser.send("GET", "/status", &Value::Null).ok())?;
         let mut arguments: Vec<String> = [
@@ -64,7 +66,7 @@ impl Browser {
         let made = browser.send("POST", "/session", &json!({"capabilities": {"alwaysMatch": wanted}}))?;
         let session = made["sessionId"].as_str().context("no session was made")?;
         browser.session = format!("/session/{session}");
-        Ok(Some(browser))
+        Ok(Ok(browser))
     }
 
     fn send(&self, method: &str, path: &str, body: &Value) -> anyhow::Result<Value> {

@@ -2,7 +2,7 @@
 //!
 //! Tests take both from the chart, so that a missing permission or a renamed variable makes them fail.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::Context as _;
@@ -26,7 +26,7 @@ pub fn helm() -> Result<PathBuf, String> {
 /// `--set-json`.
 pub fn render(version: &str, namespace: &str, values: &[&str]) -> anyhow::Result<Vec<Value>> {
     let helm = helm().map_err(anyhow::Error::msg)?;
-    let chart = Path::new(env!("CARGO_MANIFEST_DIR")).join("../charts/sorcha-operator");
+    let chart = crate::helm::chart();
     let mut command = Command::new(helm);
     command.args(["template", RELEASE]).arg(chart).args([
         "--namespace",
@@ -37,19 +37,12 @@ pub fn render(version: &str, namespace: &str, values: &[&str]) -> anyhow::Result
     for value in values {
         command.args(["--set-json", value]);
     }
-    let text = programs::run(&mut command)?.ok()?.text();
-    let documents = text.split("\n---\n").filter(|document| document.lines().any(|line| !is_comment(line)));
-    documents.map(|document| Ok(serde_saphyr::from_str(document)?)).collect()
-}
-
-fn is_comment(line: &str) -> bool {
-    line.trim().is_empty() || line.starts_with('#') || line == "---"
+    crate::helm::documents(&programs::run(&mut command)?.ok()?.text())
 }
 
 /// How the chart starts the operator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Start {
-    /// Arguments.
     pub args: Vec<String>,
     /// Environment variables, except the pod's name, which the caller sets.
     pub environment: Vec<(String, String)>,

@@ -47,10 +47,18 @@ pub struct Clock {
     library: PathBuf,
     file: PathBuf,
     ahead_seconds: Arc<Mutex<i64>>,
+    _own_folder: Option<Arc<tempfile::TempDir>>,
 }
 
 impl Clock {
-    /// Creates a clock that shows the machine's time, and keeps its files in `folder`.
+    /// Creates a clock that shows the machine's time. Its files are removed with its last clone.
+    pub fn new() -> anyhow::Result<Self> {
+        let folder = tempfile::tempdir()?;
+        let clock = Self::make(folder.path())?;
+        Ok(Self { _own_folder: Some(Arc::new(folder)), ..clock })
+    }
+
+    /// As [`Self::new`], with the files in `folder`.
     pub fn make(folder: &Path) -> anyhow::Result<Self> {
         let library = folder.join("clock.so");
         compile_library(LIBRARY, &library)?;
@@ -59,8 +67,12 @@ impl Clock {
 
     /// As [`Self::make`], with a compiled library that contains [`LIBRARY`].
     pub fn with_library(library: &Path, folder: &Path) -> anyhow::Result<Self> {
-        let clock =
-            Self { library: library.to_owned(), file: folder.join("clock"), ahead_seconds: Arc::default() };
+        let clock = Self {
+            library: library.to_owned(),
+            file: folder.join("clock"),
+            ahead_seconds: Arc::default(),
+            _own_folder: None,
+        };
         clock.set(0)?;
         Ok(clock)
     }

@@ -32,7 +32,6 @@ pub struct Ask {
     pub uri: String,
     /// PKCS #10, DER.
     pub request: Vec<u8>,
-    /// The caller's credential.
     pub proof: Proof,
 }
 
@@ -41,7 +40,6 @@ pub struct Ask {
 pub struct Answer {
     /// gRPC status: 0 ok, 3 invalid, 7 denied, 8 exhausted, 14 unavailable, 16 unauthenticated.
     pub code: u8,
-    /// The gRPC status message.
     pub message: String,
     /// The encoded response message; empty if there is none.
     pub body: Vec<u8>,

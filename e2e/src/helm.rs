@@ -9,6 +9,7 @@ use anyhow::{Context as _, ensure};
 use serde_json::Value;
 
 use crate::apiserver::built;
+use crate::files::repository;
 use crate::programs::{self, ProgramOutput};
 
 /// Subdirectories of the `cargo xtask assets` cache that contain a `helm`, oldest major version first.
@@ -24,7 +25,7 @@ pub struct Helm {
 
 /// The chart's directory.
 pub fn chart() -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../charts/sorcha-operator")
+    repository("charts/sorcha-operator")
 }
 
 /// The Helm binaries built by `cargo xtask assets`, otherwise the one in PATH. The inner error explains why

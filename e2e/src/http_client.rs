@@ -16,7 +16,6 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What has arrived of a response.
 pub struct Response {
-    /// The HTTP status.
     pub status: u16,
     /// With the trailers.
     pub headers: HeaderMap,

@@ -15,6 +15,7 @@ pub mod clock;
 pub mod cluster;
 pub mod definitions;
 pub mod enrolment;
+pub mod files;
 pub mod helm;
 pub mod http_client;
 pub mod image;
@@ -53,20 +54,44 @@ pub mod transcript;
 pub mod wait;
 pub mod worker;
 
-/// Reports that a test was skipped, and why, and returns from it. `cargo xtask test` counts these lines.
+/// Reports that the running test is skipped, and why, and returns from it.
 #[macro_export]
 macro_rules! skip {
-    ($test:expr, $reason:expr) => {{
-        use std::io::Write as _;
-        // Write directly to stderr, so that the harness does not capture the line. A single write keeps other
-        // threads' output from splitting it.
-        drop(std::io::stderr().write_all(format!("SKIPPED: {}: {}\n", $test, $reason).as_bytes()));
-        return Ok(());
-    }};
+    ($reason:expr) => {
+        return $crate::report("SKIPPED", &$reason.to_string())
+    };
 }
 
-/// Prints a test's measurement, bypassing the harness's output capture.
-pub fn figure(test: &str, text: &str) -> anyhow::Result<()> {
-    writeln!(std::io::stderr(), "figure: {test}: {text}")?;
-    Ok(())
+/// Returns the value of a `Result`, or skips the running test with the error as the reason.
+#[macro_export]
+macro_rules! require {
+    ($result:expr) => {
+        match $result {
+            Ok(value) => value,
+            Err(reason) => $crate::skip!(reason),
+        }
+    };
+}
+
+/// Prints a measurement of the running test.
+pub fn figure(text: &str) -> anyhow::Result<()> {
+    report("figure", text)
+}
+
+/// Prints `LABEL: TEST: TEXT`. `cargo xtask test` counts the lines with the label `SKIPPED`.
+pub fn report(label: &str, text: &str) -> anyhow::Result<()> {
+    let line = format!("{label}: {}: {text}\n", test_name());
+    // The harness does not capture direct writes to stderr. A single write keeps other threads' output from
+    // splitting the line.
+    Ok(std::io::stderr().write_all(line.as_bytes())?)
+}
+
+/// A builder for a thread whose skips and figures carry the name of the running test.
+pub fn test_thread() -> std::thread::Builder {
+    std::thread::Builder::new().name(test_name())
+}
+
+/// The harness names the thread of each test after the test.
+fn test_name() -> String {
+    std::thread::current().name().unwrap_or("a thread of a test").to_owned()
 }

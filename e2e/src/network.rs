@@ -7,6 +7,7 @@ use anyhow::Context as _;
 use rustix::process::Signal;
 use serde_json::Value;
 
+use crate::client::id_of;
 use crate::process::kill;
 use crate::programs::{self, ProgramOutput};
 use crate::supervisor::{Endpoint, Supervisor, SupervisorFiles};
@@ -126,7 +127,7 @@ impl Network {
     /// Submits a text and returns the id.
     pub fn submit(&self, peer: &str, text: &str) -> anyhow::Result<String> {
         let output = self.cli(peer, &["submit", "--text", text, "-o", "json"])?.ok()?;
-        Ok(output.json()?["id"].as_str().context("submit prints an id")?.to_owned())
+        id_of(&output.json()?)
     }
 
     /// Ids that a peer holds, in order of arrival.
@@ -138,14 +139,7 @@ impl Network {
         let count = count.to_string();
         let output =
             self.cli(peer, &["tail", "--from", "earliest", "--count", &count, "-o", "json"])?.ok()?;
-        output
-            .text()
-            .lines()
-            .map(|line| {
-                let line: Value = serde_json::from_str(line)?;
-                Ok(line["id"].as_str().context("tail prints ids")?.to_owned())
-            })
-            .collect()
+        output.json_lines()?.iter().map(id_of).collect()
     }
 
     /// `sorcha-peer status` of one peer.

@@ -35,7 +35,6 @@ pub const ALWAYS_READY: &str = "tests.example/always-ready";
 const RESTART: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(10)];
 /// Interval between Events about a missing Secret.
 const MISSING_SECRET_EVENT_INTERVAL: Duration = Duration::from_secs(2);
-/// Interval of the main loop.
 const TICK: Duration = Duration::from_millis(100);
 /// Interval between checks of a peer's readiness, files and volumes. A kubelet probes every 5 s and takes a
 /// minute to update files; tests need not wait that long.

@@ -18,7 +18,6 @@ pub const SOON: Duration = Duration::from_secs(120);
 
 /// A machine with a peer.
 pub struct Office {
-    /// Its name in the network.
     pub name: String,
     /// Where it runs.
     pub host: Host,
@@ -26,7 +25,6 @@ pub struct Office {
     pub directory: tempfile::TempDir,
     /// The program of the peer and of typed commands. Both run on [`Self::host`].
     pub program: PeerProgram,
-    /// Environment variables of the peer.
     pub environment: Vec<(&'static str, String)>,
     /// The peer, while it runs.
     pub peer: Option<Process>,

@@ -3,7 +3,7 @@
 //! This module starts, observes and stops the process; the tests choose the permissions.
 
 use std::net::Ipv4Addr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
@@ -11,9 +11,10 @@ use rustix::process::Signal;
 use serde_json::json;
 
 use crate::chart::Start;
+use crate::files::last_lines;
 use crate::plain;
 use crate::ports::{self, free_ports};
-use crate::process::{Log, Process};
+use crate::process::{Log, Process, memory_bytes};
 use crate::programs;
 
 /// Timeout for the operator to exit after SIGTERM.
@@ -30,11 +31,9 @@ pub struct Setup {
     pub token: String,
     /// The operator's own namespace, which holds its Lease.
     pub namespace: String,
-    /// Name of its pod.
     pub pod: String,
     /// How the chart starts it.
     pub start: Start,
-    /// The log level.
     pub log_level: String,
     /// The enrolment port on 127.0.0.1 that peers connect to. If another operator, such as the leader,
     /// already listens there, this one listens on a free port.
@@ -92,9 +91,7 @@ impl Operator {
 
     /// The last 30 lines of the log.
     pub fn log_tail(&self) -> String {
-        let log = self.log();
-        let lines: Vec<&str> = log.lines().collect();
-        lines[lines.len().saturating_sub(30)..].join("\n")
+        last_lines(&self.log(), 30)
     }
 
     /// Address of its metrics and health.
@@ -129,9 +126,7 @@ impl Operator {
 
     /// Current and peak resident memory, in bytes.
     pub fn resident_bytes(&self) -> Option<(u64, u64)> {
-        let status = Path::new("/proc").join(self.pid().to_string()).join("status");
-        let status = std::fs::read_to_string(status).ok()?;
-        Some((bytes(&status, "VmRSS:")?, bytes(&status, "VmHWM:")?))
+        memory_bytes(self.pid(), "VmRSS").ok().zip(memory_bytes(self.pid(), "VmHWM").ok())
     }
 }
 
@@ -162,11 +157,4 @@ impl Setup {
         })
         .to_string()
     }
-}
-
-/// Reads a field of a status file in /proc, in bytes.
-fn bytes(status: &str, name: &str) -> Option<u64> {
-    let line = status.lines().find_map(|line| line.strip_prefix(name))?;
-    let kibibytes: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
-    Some(kibibytes * 1024)
 }

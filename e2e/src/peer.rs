@@ -15,6 +15,8 @@ use crate::programs::{self, ProgramOutput};
 
 /// A directory with a CA, a certificate and a configuration file for one peer.
 pub struct Solo {
+    /// The process of [`Self::launch`]. It comes first, so that it ends before its directory is removed.
+    process: Option<Process>,
     directory: tempfile::TempDir,
     trust_domain: String,
     name: String,
@@ -22,7 +24,6 @@ pub struct Solo {
     program: PeerProgram,
     /// The program of its commands.
     commands: PathBuf,
-    /// Environment variables of its process.
     environment: Vec<(String, String)>,
 }
 
@@ -30,6 +31,13 @@ impl Solo {
     /// Creates the files for peer `name` of the network `solo`, in the trust domain `solo.test`.
     pub fn prepare(name: &str) -> anyhow::Result<Self> {
         Self::prepare_in("solo.test", name)
+    }
+
+    /// As [`Self::prepare`], and starts the peer, which runs until this value is dropped.
+    pub fn launch(name: &str) -> anyhow::Result<Self> {
+        let mut solo = Self::prepare(name)?;
+        solo.process = Some(solo.start()?);
+        Ok(solo)
     }
 
     /// Creates the files for the first peer of an organisation in the network `solo`, with a new CA.
@@ -50,6 +58,7 @@ impl Solo {
 
     fn without_certificate(trust_domain: &str, name: &str) -> anyhow::Result<Self> {
         let solo = Self {
+            process: None,
             directory: tempfile::Builder::new().prefix("sorcha-solo-").tempdir()?,
             trust_domain: trust_domain.to_owned(),
             name: name.to_owned(),

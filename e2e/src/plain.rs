@@ -15,7 +15,6 @@ const ASK_MAX: Duration = Duration::from_secs(30);
 /// An HTTP response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Answer {
-    /// HTTP status.
     pub code: u16,
     /// The raw body.
     pub body: String,

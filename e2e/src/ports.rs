@@ -18,7 +18,6 @@ const PORTS: Range<u16> = 20_000..30_000;
 /// Ports in a block. A program reserves a block by listening at its first port until it ends.
 const BLOCK: u16 = 50;
 
-/// The blocks of this program.
 struct Blocks {
     reservations: Vec<TcpListener>,
     /// What is left of the newest block.

@@ -3,6 +3,7 @@
 //! A [`Process`] owns the start, the log, the wait until the program is ready, signals and the end. Every way
 //! to end it also reaps it, so its ports and file locks are free for the next start.
 
+use std::fmt::Display;
 use std::fs::File;
 use std::io::{Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
@@ -24,12 +25,7 @@ pub enum Log {
     /// Standard output and standard error go to one file.
     Combined(PathBuf),
     /// Standard output and standard error each go to a file of their own.
-    Split {
-        /// The file for standard output.
-        output: PathBuf,
-        /// The file for standard error.
-        errors: PathBuf,
-    },
+    Split { output: PathBuf, errors: PathBuf },
     /// Standard error is that of the caller, and standard output is discarded.
     Inherited,
 }
@@ -199,6 +195,14 @@ pub fn kill(pid: i32, signal: Signal) {
     if let Some(pid) = Pid::from_raw(pid) {
         let _gone = rustix::process::kill_process(pid, signal);
     }
+}
+
+/// A memory figure of a process in bytes, by its name in /proc/PID/status, such as `VmHWM`.
+pub fn memory_bytes(pid: impl Display, name: &str) -> anyhow::Result<u64> {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
+    let line = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+    let kibibytes = line.with_context(|| format!("process {pid} has no {name}"))?.trim_end_matches("kB");
+    Ok(kibibytes.trim().parse::<u64>()? * 1024)
 }
 
 #[cfg(test)]

@@ -1,7 +1,8 @@
 //! Finds and runs the programs under test.
 
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::process::{Command, Output, Stdio};
 
 use anyhow::Context as _;
 
@@ -45,9 +46,7 @@ pub fn command_of(program: &Path) -> Command {
 pub struct ProgramOutput {
     /// Exit code; `None` after a signal.
     pub code: Option<i32>,
-    /// Standard output.
     pub out: Vec<u8>,
-    /// Standard error as text.
     pub err: String,
 }
 
@@ -60,6 +59,11 @@ impl ProgramOutput {
     /// Standard output as JSON.
     pub fn json(&self) -> anyhow::Result<serde_json::Value> {
         serde_json::from_slice(&self.out).with_context(|| format!("not JSON: {}", self.text()))
+    }
+
+    /// Standard output as one JSON value a line.
+    pub fn json_lines(&self) -> anyhow::Result<Vec<serde_json::Value>> {
+        Ok(self.text().lines().map(serde_json::from_str).collect::<Result<_, _>>()?)
     }
 
     /// Fails with the program's output unless it exited with 0.
@@ -90,7 +94,15 @@ pub fn run(command: &mut Command) -> anyhow::Result<ProgramOutput> {
     Ok(command.output().with_context(|| format!("{command:?} could not be started"))?.into())
 }
 
-/// As [`run`], and repeats the command with `--yes` if its refusal asks for that. Early releases lack the
+/// As [`run`], with a standard input. The program must read all of it before it writes much.
+pub fn run_with_input(command: &mut Command, input: &str) -> anyhow::Result<ProgramOutput> {
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = command.spawn().with_context(|| format!("{command:?} could not be started"))?;
+    child.stdin.take().context("its input is piped")?.write_all(input.as_bytes())?;
+    Ok(child.wait_with_output()?.into())
+}
+
+/// As [`run`], and repeats the command with `--yes` if its refusal asks for that. Not every command has the
 /// flag, so it cannot be given at once.
 pub fn run_confirmed(command: &mut Command) -> anyhow::Result<ProgramOutput> {
     let output = run(command)?;

@@ -4,7 +4,7 @@
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -13,6 +13,7 @@ use http_body_util::Full;
 use serde_json::Value;
 
 use crate::ports::free_ports;
+use crate::process::{Log, Process};
 use crate::{helm, http_client, wait};
 
 /// Start of the configuration file: scrape and rule evaluation intervals.
@@ -21,13 +22,13 @@ const CONFIGURATION: &str = "global: { scrape_interval: 1s, scrape_timeout: 1s, 
 /// Replaces Grafana's `$__rate_interval`. Long enough for a test's few samples.
 const RATE_OVER: &str = "1m";
 
-/// Whether `prometheus` and `promtool` are installed. One Debian package contains both.
-pub fn is_installed() -> bool {
-    ["prometheus", "promtool"].iter().all(|program| {
-        let asked =
-            Command::new(program).arg("--version").stdout(Stdio::null()).stderr(Stdio::null()).status();
-        asked.is_ok_and(|status| status.success())
-    })
+/// Fails unless `prometheus` and `promtool` are installed. One Debian package contains both.
+pub fn check_installed() -> Result<(), &'static str> {
+    let runs =
+        |program| Command::new(program).arg("--version").output().is_ok_and(|output| output.status.success());
+    (runs("prometheus") && runs("promtool"))
+        .then_some(())
+        .ok_or("no prometheus and promtool here (Debian: prometheus)")
 }
 
 /// The chart's alert rules file.
@@ -37,16 +38,9 @@ pub fn alerts_file() -> PathBuf {
 
 /// A Prometheus process; dropping it kills it.
 pub struct Prometheus {
-    child: Child,
+    _process: Process,
     port: u16,
     directory: tempfile::TempDir,
-}
-
-impl Drop for Prometheus {
-    fn drop(&mut self) {
-        drop(self.child.kill());
-        drop(self.child.wait());
-    }
 }
 
 impl Prometheus {
@@ -70,16 +64,13 @@ impl Prometheus {
             impatient(&std::fs::read_to_string(alerts_file())?),
         )?;
         let [port, ..] = free_ports()?;
-        let log = std::fs::File::create(directory.path().join("log"))?;
-        let child = Command::new("prometheus")
+        let mut command = Command::new("prometheus");
+        command
             .arg(format!("--config.file={}", file.display()))
             .arg(format!("--storage.tsdb.path={}", directory.path().join("data").display()))
-            .arg(format!("--web.listen-address=127.0.0.1:{port}"))
-            .stdin(Stdio::null())
-            .stdout(log.try_clone()?)
-            .stderr(log)
-            .spawn()?;
-        Ok(Self { child, port, directory })
+            .arg(format!("--web.listen-address=127.0.0.1:{port}"));
+        let process = Process::spawn(&mut command, &Log::Combined(directory.path().join("log")))?;
+        Ok(Self { _process: process, port, directory })
     }
 
     /// The samples that an instant query returns.

@@ -22,17 +22,14 @@ use tokio::sync::watch;
 
 use crate::rest::{runtime, upstream};
 
-/// The proxy's response type.
 type Answer = Response<UnsyncBoxBody<Bytes, std::io::Error>>;
 
 /// The requests that a fault applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Meets {
-    /// All requests.
     All,
     /// All requests other than GET.
     Writes,
-    /// Watches.
     Watches,
     /// GET requests other than watches.
     Reads,
@@ -45,7 +42,6 @@ pub enum Meets {
 pub enum Fault {
     /// The request is not forwarded. The proxy responds with a status and an optional `Retry-After`.
     Refuse {
-        /// HTTP status.
         code: u16,
         /// `Retry-After`, in seconds.
         retry_after: Option<u32>,

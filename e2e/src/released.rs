@@ -10,11 +10,14 @@ use std::sync::OnceLock;
 use anyhow::Context as _;
 use tempfile::TempDir;
 
+use crate::files::repository;
 use crate::programs::{command_of, run};
 
 /// Names a folder with a folder of programs for each commit. A relative path counts from the top of the
 /// clone.
 const FOLDER_VARIABLE: &str = "SORCHA_RELEASED";
+
+const PROGRAM_NAMES: [&str; 3] = ["sorcha-peer", "sorcha-operator", "sorcha-bridge"];
 
 /// The path of a file in `e2e/released/`.
 pub fn released(file: &str) -> PathBuf {
@@ -29,89 +32,61 @@ pub fn extract(archive: &str, directory: &Path) -> anyhow::Result<()> {
 /// A released commit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Release {
-    /// Commit 780105f: store format 3, no private registers.
-    First,
-    /// Commit aae4963: store format 6, roster format 1, the bridge and the client libraries.
-    Second,
-    /// Commit 29e9f09: store format 7, roster format 2, backups, erasures and the port for applications.
-    Third,
-    /// Commit 012bf8a: the same formats, with headers, pending removals, encrypted backups, mutes and the
-    /// admin log.
-    Fourth,
-    /// Commit fa70361: the same formats, with workers, patterns of registers and the peer's own backup.
-    Fifth,
+    /// The last release whose store today's peer imports.
+    Imported,
+    /// The last release that today's programs refuse as too old.
+    Refused,
+    /// The only release whose programs work together with today's.
+    Latest,
 }
 
 /// The programs of one release, ready to run.
 #[derive(Debug)]
 pub struct Released {
-    /// The release that they belong to.
     pub release: Release,
-    /// The folder that holds them.
     pub directory: PathBuf,
-    /// `sorcha-peer`.
     pub peer: PathBuf,
-    /// `sorcha-operator`.
     pub operator: PathBuf,
-    /// `sorcha-bridge`, if the release has one.
-    pub bridge: Option<PathBuf>,
+    pub bridge: PathBuf,
 }
 
 impl Release {
-    /// Every release, oldest first.
-    pub const ALL: [Self; 5] = [Self::First, Self::Second, Self::Third, Self::Fourth, Self::Fifth];
-
-    /// The only release whose programs work together with today's.
-    pub const LATEST: Self = Self::Fifth;
-
     /// The abbreviated commit, which is also the name of its folder.
     pub fn commit(self) -> &'static str {
         match self {
-            Self::First => "780105f",
-            Self::Second => "aae4963",
-            Self::Third => "29e9f09",
-            Self::Fourth => "012bf8a",
-            Self::Fifth => "fa70361",
+            Self::Imported => "aae4963",
+            Self::Refused => "012bf8a",
+            Self::Latest => "fa70361",
         }
     }
 
     /// The version that its programs report.
     pub fn version(self) -> &'static str {
         match self {
-            Self::First | Self::Second => "0.1.0",
-            Self::Third => "0.2.0",
-            Self::Fourth => "0.3.0",
-            Self::Fifth => "0.4.0",
-        }
-    }
-
-    fn program_names(self) -> &'static [&'static str] {
-        match self {
-            Self::First => &["sorcha-peer", "sorcha-operator"],
-            _ => &["sorcha-peer", "sorcha-operator", "sorcha-bridge"],
+            Self::Imported => "0.1.0",
+            Self::Refused => "0.3.0",
+            Self::Latest => "0.4.0",
         }
     }
 
     /// Its programs; an error says why they do not run on this machine.
     pub fn programs(self) -> Result<&'static Released, &'static str> {
-        static PROGRAMS: [OnceLock<Result<Released, String>>; Release::ALL.len()] =
-            [const { OnceLock::new() }; Release::ALL.len()];
+        static PROGRAMS: [OnceLock<Result<Released, String>>; 3] = [const { OnceLock::new() }; 3];
         crate::needs::full_run()?;
         let found = PROGRAMS[self as usize].get_or_init(|| self.find().map_err(|error| format!("{error:#}")));
         found.as_ref().map_err(String::as_str)
     }
 
     fn find(self) -> anyhow::Result<Released> {
-        let names = self.program_names();
         let given = folder()?.join(self.commit());
         let is_plain = |name: &&str| given.join(name).is_file();
         anyhow::ensure!(
-            names.iter().all(|name| is_plain(name) || given.join(format!("{name}.xz")).is_file()),
+            PROGRAM_NAMES.iter().all(|name| is_plain(name) || given.join(format!("{name}.xz")).is_file()),
             "the programs of {self} are missing: run `cargo xtask released`, or set {FOLDER_VARIABLE} to a folder that has \
              them in {self}/"
         );
-        let directory = if names.iter().all(is_plain) { given } else { self.unpack(&given)? };
-        for name in names {
+        let directory = if PROGRAM_NAMES.iter().all(is_plain) { given } else { self.unpack(&given)? };
+        for name in PROGRAM_NAMES {
             run(command_of(&directory.join(name)).arg("--version"))
                 .and_then(crate::programs::ProgramOutput::ok)
                 .with_context(|| format!("{name} of {self} does not run here"))?;
@@ -120,7 +95,7 @@ impl Release {
             release: self,
             peer: directory.join("sorcha-peer"),
             operator: directory.join("sorcha-operator"),
-            bridge: names.contains(&"sorcha-bridge").then(|| directory.join("sorcha-bridge")),
+            bridge: directory.join("sorcha-bridge"),
             directory,
         })
     }
@@ -129,8 +104,8 @@ impl Release {
     fn unpack(self, given: &Path) -> anyhow::Result<PathBuf> {
         let mut files = Vec::new();
         let mut bytes = 0;
-        for name in self.program_names() {
-            let file = if given.join(name).is_file() { (*name).to_owned() } else { format!("{name}.xz") };
+        for name in PROGRAM_NAMES {
+            let file = if given.join(name).is_file() { name.to_owned() } else { format!("{name}.xz") };
             bytes += given.join(&file).metadata()?.len();
             files.push((name, file));
         }
@@ -146,7 +121,7 @@ impl Release {
             // Other processes write the programs: one that this process has open for writing during a fork
             // cannot be started.
             run(Command::new("cp").arg(given.join(&file)).arg(partial.path()))?.ok()?;
-            if file != *name {
+            if file != name {
                 run(Command::new("xz").arg("--decompress").arg(partial.path().join(&file)))
                     .context("xz is missing")?
                     .ok()?;
@@ -167,7 +142,7 @@ impl Release {
         let directory = tempfile::Builder::new().prefix("sorcha-sources-").tempdir()?;
         let archive = directory.path().join("sources.tar");
         let mut git = Command::new("git");
-        git.current_dir(top_of_clone()).args(["archive", "--output"]).arg(&archive);
+        git.current_dir(repository("")).args(["archive", "--output"]).arg(&archive);
         run(git.args([self.commit(), "--"]).args(paths))?.ok()?;
         run(Command::new("tar").arg("-xf").arg(&archive).arg("-C").arg(directory.path()))?.ok()?;
         std::fs::remove_file(archive)?;
@@ -177,7 +152,7 @@ impl Release {
     /// Whether git has its commit, which a shallow clone lacks.
     pub fn is_in_history(self) -> bool {
         let mut git = Command::new("git");
-        git.current_dir(top_of_clone()).args(["cat-file", "-e", &format!("{self}^{{commit}}")]);
+        git.current_dir(repository("")).args(["cat-file", "-e", &format!("{self}^{{commit}}")]);
         run(&mut git).is_ok_and(|output| output.code == Some(0))
     }
 }
@@ -188,14 +163,10 @@ impl fmt::Display for Release {
     }
 }
 
-fn top_of_clone() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
-}
-
 /// The folder that the variable names, otherwise the one that `cargo xtask released` fills.
 fn folder() -> anyhow::Result<PathBuf> {
     if let Some(given) = std::env::var_os(FOLDER_VARIABLE).filter(|given| !given.is_empty()) {
-        return Ok(top_of_clone().join(given));
+        return Ok(repository(given));
     }
     let absolute = |name| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
     let cache = absolute("XDG_CACHE_HOME").or_else(|| absolute("HOME").map(|home| home.join(".cache")));
@@ -207,24 +178,21 @@ fn folder() -> anyhow::Result<PathBuf> {
 /// Returns the programs of a release, by default the latest, or skips the test.
 #[macro_export]
 macro_rules! released_programs {
-    ($test:expr) => {
-        $crate::released_programs!($test, $crate::released::Release::LATEST)
+    () => {
+        $crate::released_programs!($crate::released::Release::Latest)
     };
-    ($test:expr, $release:expr) => {
-        match $crate::released::Release::programs($release) {
-            Ok(released) => released,
-            Err(reason) => $crate::skip!($test, reason),
-        }
+    ($release:expr) => {
+        $crate::require!($crate::released::Release::programs($release))
     };
 }
 
 /// Returns a temporary directory with paths of a release's commit, or skips the test if git lacks the commit.
 #[macro_export]
 macro_rules! released_sources {
-    ($test:expr, $release:expr, $paths:expr) => {{
+    ($release:expr, $paths:expr) => {{
         let release: $crate::released::Release = $release;
         if !release.is_in_history() {
-            $crate::skip!($test, format!("git does not have commit {release}: run `git fetch --unshallow`"));
+            $crate::skip!(format!("git does not have commit {release}: run `git fetch --unshallow`"));
         }
         release.sources($paths)?
     }};

@@ -65,7 +65,6 @@ pub struct Rest {
 /// A server's response.
 #[derive(Debug, Clone)]
 pub struct Answer {
-    /// HTTP status.
     pub code: u16,
     /// The object, or a `Status`.
     pub body: Value,

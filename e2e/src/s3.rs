@@ -54,9 +54,7 @@ pub fn find_seaweedfs() -> Result<PathBuf, &'static str> {
 /// One version of an object. In a bucket without versions its id is `null`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ObjectVersion {
-    /// The object's key.
     pub key: String,
-    /// The version's id.
     pub id: String,
 }
 

@@ -3,21 +3,21 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use anyhow::Context as _;
+
 /// Unmounted on drop.
 #[derive(Debug)]
 pub struct SmallDisk(PathBuf);
 
 impl SmallDisk {
-    /// `None`: mounting needs root.
-    pub fn mount(at: &Path, megabytes: u32) -> Option<Self> {
-        crate::needs::root().ok()?;
+    /// Fails in the basic run, and for any user but root.
+    pub fn mount(at: &Path, megabytes: u32) -> anyhow::Result<Self> {
+        crate::needs::root().map_err(anyhow::Error::msg)?;
         let options = format!("size={megabytes}m");
         let mut mount = Command::new("mount");
-        mount
-            .args(["-t", "tmpfs", "-o", &options, "sorcha-small-disk"])
-            .arg(at)
-            .stderr(std::process::Stdio::null());
-        mount.status().is_ok_and(|status| status.success()).then(|| Self(at.to_owned()))
+        mount.args(["-t", "tmpfs", "-o", &options, "sorcha-small-disk"]).arg(at);
+        crate::programs::run(&mut mount)?.ok().context("mounting a tmpfs needs root")?;
+        Ok(Self(at.to_owned()))
     }
 
     /// Fills the file system until about `but` bytes are free. Returns the file that does it.

@@ -8,6 +8,7 @@ use std::time::Duration;
 use crate::apiserver::{self, ApiServer, With};
 use crate::audit::{Audit, Request};
 use crate::chart::{self, Start};
+use crate::files::repository;
 use crate::lab::Host;
 use crate::node::Node;
 use crate::operator::{Operator, Setup};
@@ -28,11 +29,9 @@ pub const ACCOUNT: &str = chart::RELEASE;
 
 /// An API server with the CRD, controllers, a simulated node and an audit log.
 pub struct World {
-    /// The server's processes.
     pub server: ApiServer,
     /// A client with administrator permissions.
     pub rest: Rest,
-    /// The server's audit log.
     pub audit: Audit,
     node: Node,
 }
@@ -68,7 +67,7 @@ impl World {
 
 /// Applies the CRDs.
 pub fn define(server: &ApiServer) -> anyhow::Result<()> {
-    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../crds/generated");
+    let folder = repository("crds/generated");
     let apply = ["apply", "--server-side", "--force-conflicts", "--filename", &folder.to_string_lossy()];
     let output = server.kubectl(&apply)?;
     output.ok().context("the definition is not taken").map(drop)
@@ -121,8 +120,8 @@ pub fn on_two_servers(
 ) -> anyhow::Result<()> {
     let (first, last) = match worlds()? {
         Ok([first, .., last]) => (first, last),
-        Ok(_) => crate::skip!(test, "it needs two API servers: run `cargo xtask assets`"),
-        Err(reason) => crate::skip!(test, reason),
+        Ok(_) => crate::skip!("it needs two API servers: run `cargo xtask assets`"),
+        Err(reason) => crate::skip!(reason),
     };
     // The address of a pod follows from its namespace, so the two need different names.
     let name = test.replace('_', "-");
@@ -141,7 +140,7 @@ fn on(
 ) -> anyhow::Result<()> {
     let worlds = match worlds()? {
         Ok(all) => choose(all),
-        Err(reason) => crate::skip!(test, reason),
+        Err(reason) => crate::skip!(reason),
     };
     let check = &check;
     std::thread::scope(|scope| {
@@ -153,9 +152,10 @@ fn on(
             });
             outcome.with_context(|| format!("on Kubernetes {}", world.server.version()))
         };
-        let threads: Vec<_> = worlds.iter().map(|world| scope.spawn(move || run(world))).collect();
+        let threads: Vec<_> =
+            worlds.iter().map(|world| crate::test_thread().spawn_scoped(scope, move || run(world))).collect();
         for thread in threads {
-            thread.join().map_err(|_| anyhow::anyhow!("a check panicked; its message is above"))??;
+            thread?.join().map_err(|_| anyhow::anyhow!("a check panicked; its message is above"))??;
         }
         Ok(())
     })
@@ -163,9 +163,7 @@ fn on(
 
 /// A namespace with a service account that has exactly the permissions that the chart grants to the operator.
 pub struct Space<'a> {
-    /// Its server.
     pub world: &'a World,
-    /// The name of the namespace.
     pub name: String,
     token: String,
     start: Start,
@@ -438,7 +436,6 @@ pub fn rights_path(object: &Value) -> Option<String> {
     Some(path(resource, field("namespace"), field("name")))
 }
 
-/// A token of the operator's account.
 fn token(world: &World, namespace: &str) -> anyhow::Result<String> {
     let asked = json!({
         "apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": { "expirationSeconds": 36_000 },

@@ -41,9 +41,7 @@ impl SupervisorFiles {
 /// One peer's entry in `endpoints.json`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Endpoint {
-    /// Peer name.
     pub name: String,
-    /// Process id.
     pub pid: i32,
     /// Local API.
     pub api: String,

@@ -53,7 +53,7 @@ fn main() -> Result<()> {
 }
 
 fn check_programs(cases: &[Case], options: &Options) -> Result<()> {
-    if let Some(reason) = lab::lacks(&["tc", "openssl"]) {
+    if let Err(reason) = lab::check_needs(&["tc", "openssl"]) {
         bail!("no line can be measured here: {reason}");
     }
     let peer = options.peer_program();

@@ -8,11 +8,12 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
+use sorcha_e2e::files::{allocated_bytes, files_below};
 
 use crate::client;
 use crate::cost::{Cost, ratio};
 use crate::crowd::{Crowd, Place, socket, state_of};
-use crate::figures::{allocated_bytes, memory, mib};
+use crate::figures::{memory, mib};
 use crate::growth::{self, HOLDER, NEWCOMER, ORIGIN, Origin, print_progress};
 
 /// The peer that is restored into. It starts empty, and has no links.
@@ -199,14 +200,5 @@ impl<'a> Backup<'a> {
 
 /// The files below a directory, each with the time of its last change.
 fn list_files(directory: &Path) -> Result<Vec<(PathBuf, std::time::SystemTime)>> {
-    let mut files = Vec::new();
-    for entry in std::fs::read_dir(directory)? {
-        let path = entry?.path();
-        if path.is_dir() {
-            files.extend(list_files(&path)?);
-        } else {
-            files.push((path.clone(), path.metadata()?.modified()?));
-        }
-    }
-    Ok(files)
+    files_below(directory)?.into_iter().map(|(path, metadata)| Ok((path, metadata.modified()?))).collect()
 }

@@ -13,7 +13,6 @@ use sorcha_proto::v1::{GetStatusRequest, Status, SubmitRequest};
 use tokio::net::UnixStream;
 use tonic::transport::{Channel, Endpoint, Uri};
 
-/// A client of one peer.
 pub(crate) type Client = NodeClient<Channel>;
 
 /// Connects to a peer's API, retrying for at most `within`.
@@ -74,7 +73,6 @@ pub(crate) async fn submit_until(
     Ok((ids, took))
 }
 
-/// Gets the peer's status.
 pub(crate) async fn status(client: &mut Client) -> Result<Status> {
     Ok(client.get_status(GetStatusRequest {}).await?.into_inner())
 }

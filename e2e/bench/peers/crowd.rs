@@ -15,7 +15,6 @@ use sorcha_pki::{Authority, IssueRequest, SpiffeId, files};
 
 use crate::client::{self, Client};
 
-/// Trust domain of all measurements.
 pub(crate) const DOMAIN: &str = "bench.example";
 /// `networkId` of all peers.
 const NETWORK: &str = "bench";
@@ -29,9 +28,7 @@ const SERVES_WITHIN: Duration = Duration::from_secs(180);
 /// The paths and the address that a benchmark uses.
 #[derive(Debug, Clone)]
 pub(crate) struct Place {
-    /// The real program.
     pub(crate) program: PathBuf,
-    /// A scratch directory.
     pub(crate) directory: PathBuf,
     /// Where peers listen.
     pub(crate) host: Ipv4Addr,
@@ -123,7 +120,6 @@ impl Crowd {
         Ok(())
     }
 
-    /// Where a peer listens.
     pub(crate) fn address(&self, peer: usize) -> String {
         format!("{}:{}", self.host, self.ports[peer])
     }
@@ -145,7 +141,6 @@ impl Crowd {
         })
     }
 
-    /// A peer's directory.
     pub(crate) fn directory(&self, peer: usize) -> PathBuf {
         self.directories[peer].clone()
     }
@@ -201,7 +196,6 @@ impl Running {
         client::connect(&self.socket, SERVES_WITHIN).await
     }
 
-    /// The process id.
     pub(crate) fn pid(&self) -> u32 {
         self.process.pid().cast_unsigned()
     }
@@ -236,7 +230,6 @@ impl Host {
         serde_json::from_str(&line).with_context(|| format!("a host has ended: it answers '{}'", line.trim()))
     }
 
-    /// The process id.
     pub(crate) fn pid(&self) -> u32 {
         self.child.id()
     }

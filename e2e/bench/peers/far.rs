@@ -10,7 +10,6 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-/// Maximum size of one read.
 const PIECE_BYTES: usize = 64 * 1024;
 /// Maximum pieces in flight in one direction: more than any flow-control window allows.
 const PIECES_MAX: usize = 4096;

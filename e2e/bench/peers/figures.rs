@@ -1,11 +1,11 @@
 //! Quantiles, clocks, and process statistics from the kernel.
 
-use std::io::{ErrorKind, Write as _};
-use std::os::unix::fs::MetadataExt as _;
+use std::io::Write as _;
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result};
+use sorcha_e2e::process::memory_bytes;
 
 /// The quantile by nearest rank; `NaN` if there are no values.
 pub(crate) fn quantile(values: &mut [f64], share: f64) -> f64 {
@@ -21,13 +21,7 @@ pub(crate) fn now_us() -> u64 {
 
 /// Resident memory of a process, now and at its largest, bytes.
 pub(crate) fn memory(pid: u32) -> Result<(u64, u64)> {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let of = |name: &str| -> Result<u64> {
-        let line =
-            status.lines().find_map(|line| line.strip_prefix(name)).context("the kernel does not say")?;
-        Ok(line.split_whitespace().next().context("a figure")?.parse::<u64>()? * 1024)
-    };
-    Ok((of("VmRSS:")?, of("VmHWM:")?))
+    Ok((memory_bytes(pid, "VmRSS")?, memory_bytes(pid, "VmHWM")?))
 }
 
 /// Processor time of a process so far.
@@ -45,23 +39,6 @@ pub(crate) fn written_bytes(pid: u32) -> Result<u64> {
     let counters = std::fs::read_to_string(format!("/proc/{pid}/io"))?;
     let written = counters.lines().find_map(|line| line.strip_prefix("write_bytes:"));
     Ok(written.context("the kernel does not count written bytes")?.trim().parse()?)
-}
-
-/// Bytes that the files below a directory take on the disk. A file that is deleted meanwhile does not count.
-pub(crate) fn allocated_bytes(directory: &Path) -> Result<u64> {
-    /// The unit of `st_blocks` in stat(2).
-    const BLOCK_BYTES: u64 = 512;
-    let mut sum = 0;
-    for entry in std::fs::read_dir(directory)? {
-        let entry = entry?;
-        sum += match entry.metadata() {
-            Ok(metadata) if metadata.is_dir() => allocated_bytes(&entry.path())?,
-            Ok(metadata) => metadata.blocks() * BLOCK_BYTES,
-            Err(error) if error.kind() == ErrorKind::NotFound => 0,
-            Err(error) => return Err(error.into()),
-        };
-    }
-    Ok(sum)
 }
 
 /// Measures the latency of syncing 16 KiB on a directory's disk, ms: median and p99 of 300 syncs, 10 ms

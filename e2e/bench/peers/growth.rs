@@ -11,6 +11,7 @@ use futures::{StreamExt as _, stream};
 use http::{Method, Request, header};
 use http_body_util::{BodyExt as _, Full};
 use serde_json::{Value, json};
+use sorcha_e2e::files::allocated_bytes;
 use sorcha_proto::v1::submit_part::Part;
 use sorcha_proto::v1::subscribe_open::Start;
 use sorcha_proto::v1::{self, subscribe_request};
@@ -18,7 +19,7 @@ use tokio::sync::mpsc;
 
 use crate::client::{self, Client};
 use crate::crowd::{Crowd, Place, Running, socket, state_of};
-use crate::figures::{allocated_bytes, cpu, memory, mib, quantile, written_bytes};
+use crate::figures::{cpu, memory, mib, quantile, written_bytes};
 
 /// The peers: the one that is measured, the one that is linked to it, and the one that starts empty at the
 /// end.

@@ -128,7 +128,7 @@ async def start_sorcha(program: str, directory: Path) -> AsyncIterator[SorchaCli
     with run_server([program, "dev"], directory) as server:
         address = server.stdout.readline().strip() if server.stdout else ""
         if not address:
-            raise RuntimeError(f"`{program} dev` did not start: use a sorcha-peer that is newer than 0.2.0")
+            raise RuntimeError(f"`{program} dev` did not start: see its messages")
         async with AsyncPeer(address) as peer:
             yield SorchaClient(peer)
 

@@ -12,7 +12,6 @@ use crate::sandbox::{FinishedRun, Sandbox};
 /// No further run starts after this many have failed, because each of them keeps its files (guess).
 const FAILURES_MAX: usize = 20;
 
-/// How to run histories.
 pub(crate) struct Campaign {
     pub(crate) sandbox: Sandbox,
     pub(crate) jobs: u8,

@@ -32,7 +32,6 @@ pub(crate) enum Firm {
 }
 
 impl Firm {
-    /// Both firms.
     pub(crate) const ALL: [Self; 2] = [Self::Acme, Self::Bank];
 
     /// The firm's name, which for the bank is also the name of its manifest.
@@ -125,7 +124,6 @@ impl Peer {
         Self::ALL.into_iter().find(|peer| name.rsplit('/').next() == Some(peer.name()))
     }
 
-    /// The firm that runs this peer.
     pub(crate) fn firm(self) -> Firm {
         match self {
             Self::Office | Self::Depot | Self::Shop1 | Self::Shop2 | Self::Shop3 => Firm::Acme,
@@ -149,9 +147,7 @@ pub(crate) enum Register {
 }
 
 impl Register {
-    /// All registers.
     pub(crate) const ALL: [Self; 4] = [Self::Prices, Self::Orders, Self::Deals, Self::Quotes];
-    /// The private registers.
     pub(crate) const PRIVATE: [Self; 3] = [Self::Orders, Self::Deals, Self::Quotes];
 
     /// The register's name, without the trust domain that a private register has.
@@ -174,7 +170,6 @@ impl Register {
         Self::ALL.into_iter().find(|register| register.full_name() == name)
     }
 
-    /// Whether only members receive the register.
     pub(crate) fn is_private(self) -> bool {
         Self::PRIVATE.contains(&self)
     }

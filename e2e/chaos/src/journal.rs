@@ -328,7 +328,6 @@ impl Journal {
         Ok(Self { created: Instant::now(), recording: Arc::new(Mutex::new(recording)) })
     }
 
-    /// The time on the journal's clock.
     pub(crate) fn now_ms(&self) -> u64 {
         self.created.elapsed().as_millis() as u64
     }

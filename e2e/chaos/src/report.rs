@@ -29,7 +29,6 @@ pub(crate) enum Conclusion {
     HarnessFailed,
 }
 
-/// The result of one run.
 pub(crate) struct Report {
     verdicts: Vec<Verdict>,
     availability: Availability,
@@ -137,7 +136,6 @@ pub(crate) struct Totals {
 }
 
 impl Totals {
-    /// Counts a run.
     pub(crate) fn add(&mut self, seed: u64, report: &Report) {
         match report.conclusion() {
             Conclusion::Passed => self.passed += 1,

@@ -44,7 +44,7 @@ impl Sandbox {
     /// Checks that this machine can run histories, and builds the applications, which may need the machine's
     /// network.
     pub(crate) fn prepare(programs: Option<&Path>, output: Option<&Path>) -> Result<Self> {
-        if let Some(reason) = lab::lacks(&["unshare", "nsenter", "setpriv", "cc"]) {
+        if let Err(reason) = lab::check_needs(&["unshare", "nsenter", "setpriv", "cc"]) {
             bail!("the chaos run cannot start here: {reason}");
         }
         let executable = std::env::current_exe()?;

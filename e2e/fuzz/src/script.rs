@@ -8,12 +8,10 @@
 pub(crate) struct Script<'a>(&'a [u8]);
 
 impl<'a> Script<'a> {
-    /// Starts at the beginning of `input`.
     pub(crate) fn new(input: &'a [u8]) -> Self {
         Self(input)
     }
 
-    /// Whether the input is exhausted.
     pub(crate) fn is_over(&self) -> bool {
         self.0.is_empty()
     }

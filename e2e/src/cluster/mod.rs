@@ -6,7 +6,7 @@
 mod network;
 mod traffic;
 
-use std::io::{BufRead as _, BufReader, Write as _};
+use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::OnceLock;
@@ -19,6 +19,7 @@ use serde_json::Value;
 pub use network::{ClusterNetwork, Pod};
 pub use traffic::{Traffic, TrafficReport};
 
+use crate::files::repository;
 use crate::plain::{Answer, request};
 use crate::process::kill;
 use crate::programs::{self, ProgramOutput};
@@ -27,10 +28,9 @@ use crate::programs::{self, ProgramOutput};
 pub const RELEASE: &str = "sorcha";
 /// Where the operator runs.
 pub const OPERATOR_NAMESPACE: &str = "sorcha-system";
-/// Names of the CRDs.
 const DEFINITIONS: [&str; 2] = ["sorchapeernetworks.sorcha.org", "sorchaapplications.sorcha.org"];
 /// An earlier version of the chart, described in the directory that contains it.
-const CHART_BEFORE: &str = "e2e/fixtures/chart/sorcha-operator-0.1.0-before.tgz";
+const CHART_BEFORE: &str = "e2e/fixtures/chart/sorcha-operator-earlier.tgz";
 
 /// A cluster to test on.
 pub struct Cluster {
@@ -39,18 +39,26 @@ pub struct Cluster {
     state: Option<PathBuf>,
 }
 
-/// The cluster that `cargo xtask cluster test` names; the inner error says why there is none, for
-/// [`crate::skip!`].
-pub fn cluster() -> Result<&'static Cluster, &'static str> {
-    static CLUSTER: OnceLock<Option<Cluster>> = OnceLock::new();
-    let found = CLUSTER.get_or_init(|| {
-        let kubeconfig = std::env::var_os("SORCHA_CLUSTER").map(PathBuf::from)?;
-        Some(Cluster { kubeconfig, state: std::env::var_os("SORCHA_CLUSTER_STATE").map(PathBuf::from) })
-    });
-    found.as_ref().ok_or("no cluster here: run `cargo xtask cluster test`")
-}
-
 impl Cluster {
+    /// The cluster that `cargo xtask cluster test` names. The error says why there is none.
+    pub fn any() -> Result<&'static Self, &'static str> {
+        static CLUSTER: OnceLock<Option<Cluster>> = OnceLock::new();
+        let found = CLUSTER.get_or_init(|| {
+            let kubeconfig = std::env::var_os("SORCHA_CLUSTER").map(PathBuf::from)?;
+            Some(Self { kubeconfig, state: std::env::var_os("SORCHA_CLUSTER_STATE").map(PathBuf::from) })
+        });
+        found.as_ref().ok_or("no cluster here: run `cargo xtask cluster test`")
+    }
+
+    /// The test cluster, for tests that are too invasive for an external cluster.
+    pub fn own() -> Result<&'static Self, &'static str> {
+        let cluster = Self::any()?;
+        cluster
+            .is_own()
+            .then_some(cluster)
+            .ok_or("only the cluster of `cargo xtask cluster up` is treated like this")
+    }
+
     /// Whether this is the test cluster, whose processes tests can inspect and kill.
     pub fn is_own(&self) -> bool {
         self.state.is_some()
@@ -100,18 +108,7 @@ impl Cluster {
 
     /// Runs `kubectl ARGS -f -` with an object.
     pub fn kubectl_with(&self, args: &[&str], object: &Value) -> anyhow::Result<ProgramOutput> {
-        let mut kubectl = self
-            .command("kubectl", args)
-            .args(["-f", "-"])
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .context("kubectl could not be started")?;
-        let mut input = kubectl.stdin.take().context("its input is piped")?;
-        input.write_all(object.to_string().as_bytes())?;
-        drop(input);
-        Ok(kubectl.wait_with_output()?.into())
+        programs::run_with_input(self.command("kubectl", args).args(["-f", "-"]), &object.to_string())
     }
 
     /// Runs `helm` to completion.
@@ -282,7 +279,7 @@ pub fn chart() -> String {
 
 /// Resolves a path relative to the root of this checkout.
 pub fn clone(path: &str) -> String {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path).to_string_lossy().into_owned()
+    repository(path).to_string_lossy().into_owned()
 }
 
 /// Kills the peer of a pod of the test cluster, as a crash would.

@@ -9,6 +9,7 @@ use anyhow::Context as _;
 use serde_json::{Value, json};
 
 use super::Cluster;
+use crate::client::id_of;
 use crate::wait;
 
 /// Timeout for a network to become ready on a busy machine. The test that measures startup checks the 60 s
@@ -50,9 +51,7 @@ pub struct Pod {
 pub struct ClusterNetwork {
     /// The cluster that the network runs on.
     pub cluster: &'static Cluster,
-    /// Name of the namespace.
     pub namespace: String,
-    /// Name of the network.
     pub name: String,
 }
 
@@ -201,7 +200,7 @@ impl ClusterNetwork {
     pub fn submit(&self, pod: &str, text: &str) -> anyhow::Result<String> {
         let args = ["submit", "--text", text, "-o", "json", "--timeout", "3s"];
         let output = self.cluster.beside_peer(&self.namespace, pod, &args)?.ok()?;
-        Ok(output.json()?["id"].as_str().context("submit prints an id")?.to_owned())
+        id_of(&output.json()?)
     }
 
     /// Ids that a peer holds.
@@ -215,14 +214,7 @@ impl ClusterNetwork {
         let count = count.to_string();
         let tail = ["tail", "--from", "earliest", "--count", &count, "-o", "json", "--timeout", "60s"];
         let output = self.cluster.beside_peer(&self.namespace, pod, &tail)?.ok()?;
-        output
-            .text()
-            .lines()
-            .map(|line| {
-                let line: Value = serde_json::from_str(line)?;
-                Ok(line["id"].as_str().context("tail prints ids")?.to_owned())
-            })
-            .collect()
+        output.json_lines()?.iter().map(id_of).collect()
     }
 
     /// Waits until each of these peers holds all of these transactions.

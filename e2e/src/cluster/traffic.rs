@@ -31,9 +31,7 @@ pub struct Traffic {
 /// The results of a load run.
 #[derive(Debug, Clone)]
 pub struct TrafficReport {
-    /// Acknowledged ids.
     pub ids: Vec<String>,
-    /// Duration of the run.
     pub lasted: Duration,
     /// The longest time without an acknowledgement from any peer, including before the first and after the
     /// last.

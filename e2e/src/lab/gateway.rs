@@ -23,7 +23,6 @@ pub enum Ports {
 pub struct Gateway {
     /// The gateway as a host of the outer network. It has an interface in both networks.
     pub outside: Host,
-    /// The network behind it.
     pub lan: Net,
 }
 

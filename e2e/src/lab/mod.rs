@@ -51,14 +51,18 @@ impl Lab {
     }
 }
 
-/// The reason why a lab cannot run here, including any of `programs` that is missing; for `skip!`.
-pub fn lacks(programs: &[&str]) -> Option<String> {
-    if let Err(reason) = crate::needs::root() {
-        return Some(reason.to_owned());
-    }
-    if let Err(reason) = ["ip", "nft"].iter().chain(programs).try_for_each(|name| crate::needs::program(name))
-    {
-        return Some(reason);
-    }
-    NAT_ERROR.clone()
+/// Fails with the reason why a lab cannot run here, which may be that one of `programs` is missing.
+pub fn check_needs(programs: &[&str]) -> Result<(), String> {
+    crate::needs::root()?;
+    ["ip", "nft"].iter().chain(programs).try_for_each(|name| crate::needs::program(name))?;
+    NAT_ERROR.clone().map_or(Ok(()), Err)
+}
+
+/// Returns a new [`Lab`], or skips the test. The arguments name further programs that the test needs.
+#[macro_export]
+macro_rules! lab_or_skip {
+    ($($program:expr),*) => {{
+        $crate::require!($crate::lab::check_needs(&[$($program),*]));
+        $crate::lab::Lab::new()?
+    }};
 }

@@ -138,7 +138,6 @@ pub struct Host {
     pub(super) namespace: Arc<Namespace>,
     /// The other end of its interface, which exists at least as long as the host.
     pub(super) router: Arc<Namespace>,
-    /// The IPv4 address.
     pub ipv4: Ipv4Addr,
     /// The IPv6 address; `None` behind two gateways.
     pub ipv6: Option<Ipv6Addr>,

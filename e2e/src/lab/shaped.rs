@@ -5,7 +5,7 @@
 //! shop -- router (NAT, tbf in both directions) == Lines (delay, outages) == office
 //! ```
 //!
-//! Rates and counts are of IP packets. Ask `lab::lacks(&["tc"])` first.
+//! Rates and counts are of IP packets. Call `lab::check_needs(&["tc"])` first.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 
+use crate::files::last_lines;
 use crate::lab::{Gateway, Host, Lab, Lines, Ports};
 use crate::office::Office;
 use crate::peer_program::PeerProgram;
@@ -53,7 +54,6 @@ impl Nat {
 /// The conditions of a network.
 #[derive(Debug, Clone)]
 pub struct Setup {
-    /// The `sorcha-peer` to run.
     pub program: PathBuf,
     /// The one-way delay between any two public addresses.
     pub delay: Duration,
@@ -208,8 +208,6 @@ impl ShopNetwork {
 fn describe_machine(machine: &Office) -> String {
     let peers =
         machine.cli(&["peers"]).map_or_else(|error| error.to_string(), |output| output.text() + &output.err);
-    let log = machine.output("err");
-    let lines: Vec<&str> = log.lines().collect();
-    let end = lines[lines.len().saturating_sub(LOG_LINES_MAX)..].join("\n");
+    let end = last_lines(&machine.output("err"), LOG_LINES_MAX);
     format!("\n--- {} ---\n{peers}\n{end}\n", machine.name)
 }

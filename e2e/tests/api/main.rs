@@ -13,16 +13,14 @@ use std::time::Duration;
 use anyhow::Context as _;
 use sorcha_e2e::apiserver::{self, ApiServer};
 use sorcha_e2e::definitions::await_established;
+use sorcha_e2e::files::repository;
 use sorcha_e2e::programs::ProgramOutput;
-use sorcha_e2e::wait;
+use sorcha_e2e::{require, wait};
 
 /// Runs `check` on every available server, with the CRD installed and a namespace for the test. Skips the
 /// test if there is no server.
 fn on_every_server(test: &str, check: impl Fn(&Space) -> anyhow::Result<()>) -> anyhow::Result<()> {
-    let servers = match servers_with_definition()? {
-        Ok(servers) => servers,
-        Err(reason) => sorcha_e2e::skip!(test, reason),
-    };
+    let servers = require!(servers_with_definition()?);
     for server in servers {
         Space::create(server, &test.replace('_', "-"))
             .and_then(|space| check(&space))
@@ -31,9 +29,8 @@ fn on_every_server(test: &str, check: impl Fn(&Space) -> anyhow::Result<()>) -> 
     Ok(())
 }
 
-/// A file of the `crds` directory.
 fn crds(path: &str) -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../crds").join(path)
+    repository("crds").join(path)
 }
 
 /// The committed CRD, as text.
@@ -41,7 +38,6 @@ fn definition() -> anyhow::Result<String> {
     Ok(std::fs::read_to_string(crds("generated/sorchapeernetworks.sorcha.org.yaml"))?)
 }
 
-/// An example, as text.
 fn example(name: &str) -> anyhow::Result<String> {
     Ok(std::fs::read_to_string(crds(&format!("examples/{name}.yaml")))?)
 }
@@ -87,7 +83,6 @@ fn install(servers: &[ApiServer]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A namespace on a server.
 pub(crate) struct Space<'a> {
     server: &'a ApiServer,
     name: String,
@@ -119,7 +114,6 @@ impl<'a> Space<'a> {
         self.server.kubectl_with(&[args, more].concat(), manifest)
     }
 
-    /// Gets an object from the server.
     fn get(&self, name: &str) -> anyhow::Result<serde_json::Value> {
         self.kubectl(&["get", name, "-o", "json"])?.ok()?.json()
     }

@@ -1,15 +1,13 @@
 //! The application-facing behaviour of real peers: acknowledgement levels, states, streams.
 
 use std::process::Stdio;
-use std::time::Duration;
 
 use anyhow::Context as _;
 use rustix::process::Signal;
+use sorcha_e2e::client::SOON;
 use sorcha_e2e::network::Network;
 use sorcha_e2e::process::kill;
 use sorcha_e2e::{plain, programs, wait};
-
-const SOON: Duration = Duration::from_secs(60);
 
 fn json(text: &[u8]) -> anyhow::Result<serde_json::Value> {
     Ok(serde_json::from_slice(text)?)

@@ -10,7 +10,7 @@ use sorcha_e2e::client::await_log;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::process::{Log, Process};
 use sorcha_e2e::small_disk::SmallDisk;
-use sorcha_e2e::{load, plain, programs, skip, store_files, wait};
+use sorcha_e2e::{load, plain, programs, require, store_files, wait};
 
 /// Checks that the peer fails to start with this exit code and logs all of `expected`.
 fn check_refused(solo: &Solo, code: i32, expected: &[&str]) -> anyhow::Result<()> {
@@ -136,12 +136,7 @@ fn a_repair_fails_if_it_has_lost_a_transaction_and_the_next_one_loses_nothing() 
 fn a_full_disk_refuses_keeps_acknowledged_transactions_and_recovers() -> anyhow::Result<()> {
     let solo = Solo::prepare("full")?;
     std::fs::create_dir(solo.state())?;
-    let Some(_disk) = SmallDisk::mount(&solo.state(), 16) else {
-        skip!(
-            "a_full_disk_refuses_keeps_acknowledged_transactions_and_recovers",
-            "mounting a tmpfs needs root"
-        );
-    };
+    let _disk = require!(SmallDisk::mount(&solo.state(), 16));
     let _running = solo.start()?;
     let before = solo.submit("before")?.ok()?.json()?["id"].clone();
     let ballast = solo.state().join("ballast");
@@ -169,9 +164,7 @@ fn a_full_disk_refuses_keeps_acknowledged_transactions_and_recovers() -> anyhow:
 fn a_file_system_that_reports_no_size_takes_transactions() -> anyhow::Result<()> {
     let solo = Solo::prepare("unsized")?;
     std::fs::create_dir(solo.state())?;
-    let Some(_disk) = SmallDisk::mount(&solo.state(), 0) else {
-        skip!("a_file_system_that_reports_no_size_takes_transactions", "mounting a tmpfs needs root");
-    };
+    let _disk = require!(SmallDisk::mount(&solo.state(), 0));
     let _running = solo.start()?;
     solo.submit("accepted")?.ok()?;
     assert_eq!(solo.status()?["room"]["measured"], false);
@@ -182,12 +175,7 @@ fn a_file_system_that_reports_no_size_takes_transactions() -> anyhow::Result<()>
 fn a_disk_that_another_program_has_filled_is_freed_without_more_room() -> anyhow::Result<()> {
     let solo = Solo::prepare("filled")?;
     std::fs::create_dir(solo.state())?;
-    let Some(disk) = SmallDisk::mount(&solo.state(), 128) else {
-        skip!(
-            "a_disk_that_another_program_has_filled_is_freed_without_more_room",
-            "mounting a tmpfs needs root"
-        );
-    };
+    let disk = require!(SmallDisk::mount(&solo.state(), 128));
     let running = solo.start()?;
     solo.cli(&["register", "create-open", "load"])?.ok()?;
     solo.cli(&["register", "create", "scans"])?.ok()?;
@@ -220,9 +208,7 @@ fn a_disk_that_another_program_has_filled_is_freed_without_more_room() -> anyhow
 fn a_member_starts_on_a_full_disk_with_outdated_certificate_files() -> anyhow::Result<()> {
     let mut solo = Solo::prepare("office")?;
     std::fs::create_dir(solo.state())?;
-    let Some(disk) = SmallDisk::mount(&solo.state(), 128) else {
-        skip!("a_member_starts_on_a_full_disk_with_outdated_certificate_files", "mounting needs root");
-    };
+    let disk = require!(SmallDisk::mount(&solo.state(), 128));
     std::fs::remove_file(solo.config_file())?;
     let mut init = programs::command("sorcha-peer");
     init.args(["init", "solo", "--name", "office", "--no-start", "--advertise", &solo.peer_address()]);

@@ -12,7 +12,6 @@ const LIMIT: usize = 256 * 1024;
 /// Takes four seconds at the limit.
 const BYTES: usize = 4 * LIMIT;
 
-/// An incompressible body.
 fn body() -> Vec<u8> {
     let mut state = 1_u64;
     let next = || {
@@ -49,8 +48,5 @@ fn a_peer_keeps_to_its_limits() -> anyhow::Result<()> {
     let limit = |direction: &str| format!("links: {{{direction}Max: 256Ki}}\n");
     let upload = transfer([&limit("upload"), ""]).context("upload")?;
     let download = transfer(["", &limit("download")]).context("download")?;
-    figure(
-        "bandwidth",
-        &format!("1 MiB at 256 KiB/s: {upload:.1?} for a sender, {download:.1?} for a reader"),
-    )
+    figure(&format!("1 MiB at 256 KiB/s: {upload:.1?} for a sender, {download:.1?} for a reader"))
 }

@@ -11,7 +11,7 @@ use sorcha_e2e::network::Network;
 use sorcha_e2e::process::kill;
 use sorcha_e2e::small_disk::SmallDisk;
 use sorcha_e2e::supervisor::Endpoint;
-use sorcha_e2e::{figure, load, plain, skip, wait};
+use sorcha_e2e::{figure, load, plain, require, wait};
 
 /// Timeout for all transactions to reach all peers, with a debug build on a busy machine.
 const HEALED: Duration = Duration::from_secs(180);
@@ -62,7 +62,7 @@ fn under_load(
 }
 
 /// Checks that every peer holds every acknowledged transaction, and that all stores are intact and equal.
-fn all_is_everywhere(test: &str, network: Network, ids: &[String]) -> anyhow::Result<()> {
+fn all_is_everywhere(network: Network, ids: &[String]) -> anyhow::Result<()> {
     let healing = Instant::now();
     let held = network.await_equal(ids.len() as u64, HEALED)?;
     let took = healing.elapsed();
@@ -78,15 +78,15 @@ fn all_is_everywhere(test: &str, network: Network, ids: &[String]) -> anyhow::Re
     }
     let stored = network.stop_and_compare()?;
     anyhow::ensure!(stored == held, "{stored} transactions in the stores, {held} a moment before");
-    figure(
-        test,
-        &format!("{} acknowledged, {stored} held by all, equal after {:.1} s", ids.len(), took.as_secs_f32()),
-    )
+    figure(&format!(
+        "{} acknowledged, {stored} held by all, equal after {:.1} s",
+        ids.len(),
+        took.as_secs_f32()
+    ))
 }
 
 #[test]
 fn sigkill_at_random_moments_loses_nothing_acknowledged() -> anyhow::Result<()> {
-    let test = "sigkill_at_random_moments_loses_nothing_acknowledged";
     let network = Network::start("chaos", 5)?;
     network.await_linked(5)?;
     let mut kills = 0;
@@ -104,14 +104,13 @@ fn sigkill_at_random_moments_loses_nothing_acknowledged() -> anyhow::Result<()> 
         }
         Ok(())
     })?;
-    figure(test, &format!("{} rounds, {kills} kills", rounds()))?;
+    figure(&format!("{} rounds, {kills} kills", rounds()))?;
     network.await_linked(5)?;
-    all_is_everywhere(test, network, &ids)
+    all_is_everywhere(network, &ids)
 }
 
 #[test]
 fn a_peer_that_was_away_catches_up_with_thousands() -> anyhow::Result<()> {
-    let test = "a_peer_that_was_away_catches_up_with_thousands";
     let network = Network::start("outage", 3)?;
     network.await_linked(3)?;
     let mut away = peer(&network, "peers-2")?;
@@ -133,28 +132,22 @@ fn a_peer_that_was_away_catches_up_with_thousands() -> anyhow::Result<()> {
             let status = network.status("peers-2").ok()?;
             (status["transactions"].as_u64()? >= ids.len() as u64).then_some(())
         })?;
-        figure(
-            test,
-            &format!(
-                "{} transactions after at least {lasts} s away, caught up in {:.1} s",
-                ids.len(),
-                back.elapsed().as_secs_f32()
-            ),
-        )?;
+        figure(&format!(
+            "{} transactions after at least {lasts} s away, caught up in {:.1} s",
+            ids.len(),
+            back.elapsed().as_secs_f32()
+        ))?;
         away = peer(&network, "peers-2")?;
     }
-    all_is_everywhere(test, network, &ids)
+    all_is_everywhere(network, &ids)
 }
 
 #[test]
 fn a_full_disk_refuses_and_recovers_by_itself() -> anyhow::Result<()> {
-    let test = "a_full_disk_refuses_and_recovers_by_itself";
     let network = Network::start("full", 3)?;
     network.await_linked(3)?;
     let victim = peer(&network, "peers-1")?;
-    let Some(disk) = SmallDisk::mount(&victim.directory.join("state"), 24) else {
-        skip!(test, "mounting a tmpfs needs root");
-    };
+    let disk = require!(SmallDisk::mount(&victim.directory.join("state"), 24));
     // The peer restarts on the small disk with an empty state.
     kill(victim.pid, Signal::KILL);
     let mut ids = vec![network.submit("peers-0", "before")?];
@@ -195,5 +188,5 @@ fn a_full_disk_refuses_and_recovers_by_itself() -> anyhow::Result<()> {
     })?;
     ids.push(accepted.json()["id"].as_str().context("an id")?.to_owned());
     assert_eq!(peer(&network, "peers-1")?.pid, pid, "it recovered by itself, without a start");
-    all_is_everywhere(test, network, &ids)
+    all_is_everywhere(network, &ids)
 }

@@ -3,16 +3,15 @@
 
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
+use sorcha_e2e::client::SOON;
+use sorcha_e2e::files::files_below;
 use sorcha_e2e::network::Network;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::programs::{self, ProgramOutput};
 use sorcha_e2e::transcript::{Transcript, stable};
 use sorcha_e2e::wait;
-
-const SOON: Duration = Duration::from_secs(60);
 
 /// The network whose peers are asked, and what they have said.
 struct Session {
@@ -207,7 +206,10 @@ fn an_archive_for_helpers_holds_no_secret() -> anyhow::Result<()> {
     let tar = Command::new("tar").arg("-xzf").arg(&archive).arg("-C").arg(&unpacked).status()?;
     ensure!(tar.success(), "tar reads it");
     let mut files = Vec::new();
-    read(&unpacked, &mut files)?;
+    for (path, _) in files_below(&unpacked)? {
+        let text = String::from_utf8_lossy(&std::fs::read(&path)?).into_owned();
+        files.push((path.display().to_string(), text));
+    }
     let all = files.iter().flat_map(|(name, text)| [name, "\n", text, "\n"]).collect::<String>();
     for part in
         ["status.json", "configuration.json", "metrics.txt", "events.txt", "readiness.json", "about.txt"]
@@ -284,26 +286,9 @@ fn commands_suggested_by_messages_work_as_written() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// All files below, with their content.
-fn read(directory: &Path, into: &mut Vec<(String, String)>) -> anyhow::Result<()> {
-    for entry in std::fs::read_dir(directory)? {
-        let path = entry?.path();
-        if path.is_dir() {
-            read(&path, into)?;
-        } else {
-            into.push((
-                path.display().to_string(),
-                String::from_utf8_lossy(&std::fs::read(&path)?).into_owned(),
-            ));
-        }
-    }
-    Ok(())
-}
-
 #[test]
 fn a_terminal_without_colours_gets_none() -> anyhow::Result<()> {
-    let solo = Solo::prepare("alice")?;
-    let _running = solo.start()?;
+    let solo = Solo::launch("alice")?;
     let status =
         format!("'{}' --api {} status", programs::directory().join("sorcha-peer").display(), solo.api());
     // It runs a command in a terminal of its own.

@@ -21,8 +21,7 @@ fn offset_seconds(peer: &Solo) -> Option<f64> {
 
 #[test]
 fn a_peer_reports_its_wrong_clock_until_it_is_set() -> anyhow::Result<()> {
-    let folder = tempfile::tempdir()?;
-    let clock = Clock::make(folder.path())?;
+    let clock = Clock::new()?;
     let first = Solo::prepare("first")?;
     let second = first.beside("second")?;
     let late = first.beside("late")?.with_clock(&clock);
@@ -87,8 +86,7 @@ fn a_peer_reports_its_wrong_clock_until_it_is_set() -> anyhow::Result<()> {
 
 #[test]
 fn the_sales_of_a_till_whose_clock_is_ahead_reach_the_office() -> anyhow::Result<()> {
-    let folder = tempfile::tempdir()?;
-    let clock = Clock::make(folder.path())?;
+    let clock = Clock::new()?;
     clock.set(9 * 3600)?;
     let [office, till] = network(["office", "till"])?;
     let till = till.with_clock(&clock);

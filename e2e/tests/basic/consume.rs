@@ -33,8 +33,7 @@ fn stop(worker: Worker) -> anyhow::Result<String> {
 
 #[test]
 fn a_script_gets_each_body_whole_and_in_order_and_a_failed_one_again() -> anyhow::Result<()> {
-    let peer = Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("office")?;
     let large: Vec<u8> = (0..300_000_u32).map(|number| (number % 251) as u8).collect();
     let bodies: [&[u8]; 3] = [b"$(touch run); `touch run`\n\0", &large, b""];
     let query = "orders&header=Shop-Name:%24(touch%20run)";
@@ -59,8 +58,7 @@ fn a_script_gets_each_body_whole_and_in_order_and_a_failed_one_again() -> anyhow
 
 #[test]
 fn a_script_that_hangs_is_killed_and_its_transaction_is_parked_with_the_reason() -> anyhow::Result<()> {
-    let peer = Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("office")?;
     let bad = submit(&peer, "orders", b"bad")?;
     submit(&peer, "orders", b"good")?;
     let hangs_on = peer.path().join("hangs");
@@ -78,8 +76,7 @@ fn a_script_that_hangs_is_killed_and_its_transaction_is_parked_with_the_reason()
 
 #[test]
 fn a_script_that_hangs_may_clean_up_and_leaves_no_child_in_another_process_group() -> anyhow::Result<()> {
-    let peer = Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("office")?;
     submit(&peer, "orders", b"bad")?;
     let hangs_on = peer.path().join("hangs");
     std::fs::write(&hangs_on, "")?;
@@ -93,8 +90,7 @@ fn a_script_that_hangs_may_clean_up_and_leaves_no_child_in_another_process_group
 
 #[test]
 fn a_closed_terminal_stops_a_worker_after_its_script_unless_it_runs_under_nohup() -> anyhow::Result<()> {
-    let peer = Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("office")?;
     let hold = peer.path().join("hold");
     let script = "cat; while [ -e hold ]; do sleep 0.05; done";
     // `env` resets the signal in case these tests themselves run under `nohup`.
@@ -121,8 +117,7 @@ fn a_closed_terminal_stops_a_worker_after_its_script_unless_it_runs_under_nohup(
 
 #[test]
 fn a_signal_lets_the_running_script_finish_and_a_second_signal_does_not() -> anyhow::Result<()> {
-    let peer = Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("office")?;
     submit(&peer, "orders", b"first")?;
     submit(&peer, "orders", b"second")?;
     let hold = peer.path().join("hold");
@@ -167,8 +162,7 @@ fn a_worker_outlasts_a_restart_of_its_peer_without_repeating_its_running_script(
 
 #[test]
 fn an_erasure_comes_again_until_its_handler_succeeds() -> anyhow::Result<()> {
-    let peer = Solo::prepare("member")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("member")?;
     peer.cli(&["register", "create", "customers", "--members", "member"])?.ok()?;
     let id = submit(&peer, "solo.test/customers", b"ada")?;
     let worker = consume(&peer, "cat", &["--on-erasure", "false"])?;
@@ -186,8 +180,7 @@ fn an_erasure_comes_again_until_its_handler_succeeds() -> anyhow::Result<()> {
 
 #[test]
 fn a_mistake_is_named_and_acknowledges_nothing() -> anyhow::Result<()> {
-    let peer = Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("office")?;
     submit(&peer, "orders", b"order")?;
     let from_notepad = peer.path().join("bill.sh");
     std::fs::write(&from_notepad, "cat > invoice\r\n")?;
@@ -213,8 +206,7 @@ fn a_mistake_is_named_and_acknowledges_nothing() -> anyhow::Result<()> {
 
 #[test]
 fn a_worker_warns_of_a_mistyped_register() -> anyhow::Result<()> {
-    let peer = Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("office")?;
     submit(&peer, "orders", b"order")?;
     peer.cli(&["register", "create", "wages", "--members", "office"])?.ok()?;
     for (register, advice) in [
@@ -239,8 +231,7 @@ fn the_help_of_timeout_names_its_meaning_for_a_worker() -> anyhow::Result<()> {
 
 #[test]
 fn a_worker_names_a_pattern_that_matches_nothing() -> anyhow::Result<()> {
-    let peer = Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("office")?;
     peer.cli(&["register", "create", "sales.berlin"])?.ok()?;
     for (pattern, advice) in [
         ("sales.*", "did you mean 'solo.test/sales.*'?"),
@@ -253,8 +244,7 @@ fn a_worker_names_a_pattern_that_matches_nothing() -> anyhow::Result<()> {
 
 #[test]
 fn a_script_that_asks_to_try_later_uses_no_attempt() -> anyhow::Result<()> {
-    let peer = Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("office")?;
     submit(&peer, "orders", b"order")?;
     let script = r#"echo >> runs; [ "$(wc -l < runs)" -gt 3 ] || exit 75; echo "attempt $SORCHA_ATTEMPT""#;
     let worker = consume(&peer, script, &["--park-after", "1"])?;

@@ -54,8 +54,7 @@ fn start_worker(peer: &Solo, options: &[&str]) -> anyhow::Result<(TcpListener, W
 
 #[test]
 fn every_post_has_the_stated_type_or_that_of_its_body() -> anyhow::Result<()> {
-    let peer = Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("office")?;
     let cases: [(&str, &[u8], &str); 5] = [
         ("orders", b" {\"order\": 1}\n", "application/json"),
         ("orders", b"{order}", "text/plain; charset=utf-8"),
@@ -75,8 +74,7 @@ fn every_post_has_the_stated_type_or_that_of_its_body() -> anyhow::Result<()> {
 
 #[test]
 fn a_busy_service_gets_no_post_before_the_time_it_names_and_no_attempt_is_counted() -> anyhow::Result<()> {
-    let peer = Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("office")?;
     submit(&peer, "orders", b"first")?;
     let (service, worker) = start_worker(&peer, &["--park-after", "1", "--concurrency", "4"])?;
     let first = Post::receive(&service)?;

@@ -1,19 +1,17 @@
 //! Disks that corrupt or lose data: readers still get correct data, and peers start without manual repair.
 
 use std::path::Path;
-use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use rustix::process::Signal;
 use serde_json::Value;
+use sorcha_e2e::client::SOON;
 use sorcha_e2e::network::Network;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::bootstrap;
 use sorcha_e2e::process::kill;
 use sorcha_e2e::store_files::{cut_at, find_in_log, flip_bit, last_segment};
 use sorcha_e2e::{programs, wait};
-
-const SOON: Duration = Duration::from_secs(60);
 
 /// Damages the store in a state directory.
 type Damage = fn(&Path) -> anyhow::Result<()>;

@@ -9,7 +9,7 @@ use rustix::process::Signal;
 use sorcha_e2e::client::SOON;
 use sorcha_e2e::process::kill;
 use sorcha_e2e::worker::Worker;
-use sorcha_e2e::{needs, plain, programs, skip, wait};
+use sorcha_e2e::{needs, plain, programs, require, wait};
 
 /// The command, with variables that would disturb `run`.
 fn dev_command(temporary: &Path) -> Command {
@@ -80,10 +80,9 @@ fn a_dev_peer_whose_port_is_in_use_names_the_option_and_leaves_nothing_behind() 
 
 #[test]
 fn with_listen_a_dev_peer_warns_and_serves_other_addresses_without_a_token() -> anyhow::Result<()> {
-    let needed = needs::root().map_err(str::to_owned).and(needs::program("ip")).and(needs::program("curl"));
-    if let Err(reason) = needed {
-        skip!("with_listen_a_dev_peer_warns_and_serves_other_addresses_without_a_token", reason);
-    }
+    require!(needs::root());
+    require!(needs::program("ip"));
+    require!(needs::program("curl"));
     // In a network namespace, so that no real network reaches the open API.
     let script = r#"ip link set lo up; ip address add 192.0.2.1/32 dev lo; echo $$ >"$TMPDIR/pid"
         exec "$0" dev --listen 0.0.0.0:7451"#;

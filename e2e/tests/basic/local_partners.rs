@@ -91,7 +91,7 @@ fn three_sites_join_by_one_list_without_a_restart() -> anyhow::Result<()> {
 
 #[test]
 fn a_released_peer_is_a_partner() -> anyhow::Result<()> {
-    let released = released_programs!("a_released_peer_is_a_partner");
+    let released = released_programs!();
     let site = start("us")?;
     let old = Solo::prepare_in("old.example", "old-0")?.by(&released.peer);
     let trust = old.path().join("tls/ca.crt");
@@ -225,8 +225,7 @@ fn a_partner_shares_a_private_register_and_gets_open_ones_only_when_its_entry_sa
 
 #[test]
 fn a_released_peer_does_not_trust_a_root_whose_restriction_it_cannot_enforce() -> anyhow::Result<()> {
-    let released =
-        released_programs!("a_released_peer_does_not_trust_a_root_whose_restriction_it_cannot_enforce");
+    let released = released_programs!();
     let site = start("us")?;
     let old = Solo::prepare_in("old.example", "old-0")?.by(&released.peer);
     let trust = old.path().join("tls/ca.crt");

@@ -6,11 +6,10 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use rustix::process::Signal;
+use sorcha_e2e::client::SOON;
 use sorcha_e2e::network::{Network, manifest};
 use sorcha_e2e::process::kill;
 use sorcha_e2e::{programs, store_files, wait};
-
-const SOON: Duration = Duration::from_secs(60);
 
 #[test]
 fn a_transaction_submitted_at_one_peer_arrives_at_all_five() -> anyhow::Result<()> {

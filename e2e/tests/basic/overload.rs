@@ -101,5 +101,5 @@ fn an_overloaded_peer_bounds_the_wait_and_delivers_all_that_it_accepted() -> any
     let duplicates = plain::metric(&bob.admin(), "sorcha_peer_transactions_duplicate_total");
     ensure!(duplicates.is_some_and(|count| count < 100), "{duplicates:?} transactions were sent twice");
     ensure!(submit(&mut connect(&alice)?)?.is_accepted, "the peer still refuses after the overload");
-    figure("overload", &summary)
+    figure(&summary)
 }

@@ -3,15 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
-use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
+use sorcha_e2e::files::copy_directory;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::bootstrap;
-use sorcha_e2e::{client, load, plain, programs, wait};
+use sorcha_e2e::{client, load, plain, wait};
 
 const SOON: Duration = Duration::from_secs(30);
 
@@ -89,11 +88,6 @@ impl Reader {
     }
 }
 
-fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {
-    programs::run(Command::new("cp").arg("-a").args([from, to]))?.ok()?;
-    Ok(())
-}
-
 #[test]
 fn a_reader_misses_nothing_after_a_disk_was_replaced_or_an_older_copy_restored() -> anyhow::Result<()> {
     let first = Solo::prepare("first")?;
@@ -119,7 +113,7 @@ fn a_reader_misses_nothing_after_a_disk_was_replaced_or_an_older_copy_restored()
     submit(100)?;
     reader.read(&second, 100)?;
     running.stop()?;
-    copy(&second.state(), &older)?;
+    copy_directory(&second.state(), &older)?;
 
     let running = second.start()?;
     submit(100)?;
@@ -128,7 +122,7 @@ fn a_reader_misses_nothing_after_a_disk_was_replaced_or_an_older_copy_restored()
     for (restores, held) in [(true, 250), (false, 300)] {
         std::fs::remove_dir_all(second.state())?;
         if restores {
-            copy(&older, &second.state())?;
+            copy_directory(&older, &second.state())?;
         }
         let new = submit(50)?;
         let position = reader.position.to_string();

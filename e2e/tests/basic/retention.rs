@@ -1,15 +1,11 @@
 //! What retention has removed, and which of that a peer was to learn of.
 
-use std::time::Duration;
-
 use anyhow::ensure;
-use sorcha_e2e::client::await_empty_outbox;
+use sorcha_e2e::client::{SOON, await_empty_outbox};
 use sorcha_e2e::clock::Clock;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::certify;
 use sorcha_e2e::wait;
-
-const SOON: Duration = Duration::from_secs(60);
 
 fn await_held(peer: &Solo, transactions: u64) -> anyhow::Result<()> {
     wait::until("it holds them", SOON, || {

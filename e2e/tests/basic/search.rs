@@ -10,13 +10,12 @@ use sorcha_e2e::wait;
 /// The matches of `search` with these arguments.
 fn search(peer: &Solo, args: &[&str]) -> anyhow::Result<Vec<Value>> {
     let output = peer.cli(&[&["search", "-o", "json"], args].concat())?.ok()?;
-    Ok(output.text().lines().map(serde_json::from_str).collect::<Result<_, _>>()?)
+    output.json_lines()
 }
 
 #[test]
 fn an_order_is_found_and_traced_to_its_cursors() -> anyhow::Result<()> {
-    let peer = Solo::prepare("alice")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("alice")?;
     let id = submit(&peer, "orders", b"{\"order\":1001}\n\x1b[2J")?;
     submit(&peer, "orders", b"{\"order\":1002}")?;
     let output = peer.cli(&["search", "order", "1001", "--register", "orders", "--from", "1h"])?.ok()?;
@@ -39,8 +38,7 @@ fn an_order_is_found_and_traced_to_its_cursors() -> anyhow::Result<()> {
 
 #[test]
 fn a_search_names_a_mistyped_register_or_time() -> anyhow::Result<()> {
-    let peer = Solo::prepare("alice")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("alice")?;
     submit(&peer, "orders", b"1001")?;
     for register in ["news", "", "o"] {
         submit(&peer, register, b"nothing")?;
@@ -60,8 +58,7 @@ fn a_search_names_a_mistyped_register_or_time() -> anyhow::Result<()> {
 
 #[test]
 fn a_search_and_an_export_that_find_nothing_say_how_to_find_an_id_or_a_header() -> anyhow::Result<()> {
-    let peer = Solo::prepare("alice")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("alice")?;
     let id = submit(&peer, "orders&header=order-id:1001&header=batch:b1", b"tea")?;
     let trace = format!("trace {}", &id[..8]);
     let mistakes: [(&[&str], &str); 6] = [
@@ -87,8 +84,7 @@ fn a_search_and_an_export_that_find_nothing_say_how_to_find_an_id_or_a_header() 
 
 #[test]
 fn a_search_and_an_export_name_every_register_that_the_peer_lacks() -> anyhow::Result<()> {
-    let peer = Solo::prepare("alice")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("alice")?;
     submit(&peer, "orders", b"1001")?;
     submit(&peer, "north,south", b"1002")?;
     let mistakes: [(&[&str], &str); 4] = [

@@ -1,13 +1,10 @@
 //! Misspelt keys, and values that probably do not mean what their writer thinks, are refused.
 
-use std::time::Duration;
-
 use anyhow::ensure;
+use sorcha_e2e::client::SOON;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::worker::Worker;
 use sorcha_e2e::{plain, programs};
-
-const SOON: Duration = Duration::from_secs(60);
 
 /// Both `config check` and `run` must exit with 2, and print `expected`.
 fn ensure_stops_start(peer: &Solo, variables: &[(&str, &str)], expected: &str) -> anyhow::Result<()> {
@@ -61,8 +58,7 @@ fn a_slip_in_a_file_beside_the_configuration_stops_a_restart() -> anyhow::Result
 
 #[test]
 fn a_slip_in_an_argument_or_a_parameter_is_refused_with_its_cure() -> anyhow::Result<()> {
-    let peer = &Solo::prepare("slips")?;
-    let _running = peer.start()?;
+    let peer = &Solo::launch("slips")?;
     peer.cli(&["register", "create", "orders"])?.ok()?;
     for (args, expected) in [
         ("register create sales --retention-age 90", "write 90d"),

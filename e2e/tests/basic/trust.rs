@@ -8,7 +8,7 @@ use anyhow::{Context as _, ensure};
 use sorcha_e2e::client::await_log;
 use sorcha_e2e::network::{Network, manifest};
 use sorcha_e2e::peer::Solo;
-use sorcha_e2e::{needs, plain, programs, wait};
+use sorcha_e2e::{needs, plain, programs, require, wait};
 use sorcha_stopwatch::Stopwatch;
 
 /// Timeout for a ban or revocation to close existing links, without the machine's load.
@@ -121,8 +121,7 @@ fn revoked_on(rung: &str) -> anyhow::Result<()> {
 #[test]
 fn a_peer_without_a_valid_certificate_accepts_and_brings_it_to_the_others_once_it_has_one()
 -> anyhow::Result<()> {
-    let hub = Solo::prepare("hub")?;
-    let _hub = hub.start()?;
+    let hub = Solo::launch("hub")?;
     let bootstrap = format!("bootstrap: {{addresses: ['{}']}}\n", hub.peer_address());
     let ca = hub.path().join("ca").to_string_lossy().into_owned();
     let peer = |name: &str| -> anyhow::Result<Solo> {
@@ -211,9 +210,7 @@ fn a_guest_joins_a_network_of_this_machine_with_a_token() -> anyhow::Result<()> 
 
 #[test]
 fn nothing_weak_is_offered() -> anyhow::Result<()> {
-    if let Err(reason) = needs::program("sslscan") {
-        sorcha_e2e::skip!("nothing_weak_is_offered", reason);
-    }
+    require!(needs::program("sslscan"));
     let alice = Solo::prepare("alice")?;
     let running = alice.start()?;
     let output = Command::new("sslscan").args(["--no-colour", &alice.peer_address()]).output()?;
@@ -234,10 +231,7 @@ fn nothing_weak_is_offered() -> anyhow::Result<()> {
 /// not apply to it.
 #[test]
 fn a_scanner_for_known_weaknesses_finds_none() -> anyhow::Result<()> {
-    const NAME: &str = "a_scanner_for_known_weaknesses_finds_none";
-    if let Err(reason) = needs::program("testssl") {
-        sorcha_e2e::skip!(NAME, reason);
-    }
+    require!(needs::program("testssl"));
     let alice = Solo::prepare("alice")?;
     let running = alice.start()?;
     let report = alice.path().join("testssl.json");

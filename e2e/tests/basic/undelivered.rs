@@ -9,7 +9,7 @@ use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::{await_linked, bootstrap, network, start_linked};
 use sorcha_e2e::process::Process;
 use sorcha_e2e::small_disk::SmallDisk;
-use sorcha_e2e::{skip, wait};
+use sorcha_e2e::{require, wait};
 
 use crate::joining::{manage, prepare_machine, set_up};
 
@@ -152,9 +152,7 @@ fn removing_the_office_from_the_network_ends_the_wait() -> anyhow::Result<()> {
 fn a_till_without_room_for_a_transaction_is_not_in_sync() -> anyhow::Result<()> {
     let [office, till] = &network(["office", "till"])?;
     fs::create_dir_all(till.state())?;
-    let Some(disk) = SmallDisk::mount(&till.state(), 64) else {
-        skip!("a_till_without_room_for_a_transaction_is_not_in_sync", "mounting a tmpfs needs root");
-    };
+    let disk = require!(SmallDisk::mount(&till.state(), 64));
     let _running = start_linked([office, till])?;
     await_synced(till)?;
     let filler = disk.fill(16 << 20)?;

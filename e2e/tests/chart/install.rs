@@ -7,9 +7,10 @@ use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 use sorcha_e2e::apiserver::{self, ApiServer};
 use sorcha_e2e::definitions::await_established;
+use sorcha_e2e::files::read_source;
 use sorcha_e2e::helm::{self, Helm};
 use sorcha_e2e::released::Release;
-use sorcha_e2e::{programs, released_sources};
+use sorcha_e2e::{programs, released_sources, require};
 
 use crate::with_every_helm;
 
@@ -25,11 +26,8 @@ pub(crate) fn on_every_server(
     check: impl Fn(&Helm, &ApiServer, &str) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     let _alone = ONE_AT_A_TIME.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-    let servers = match apiserver::servers()? {
-        Ok(servers) => servers,
-        Err(reason) => sorcha_e2e::skip!(test, reason),
-    };
-    with_every_helm(test, |helm| {
+    let servers = require!(apiserver::servers()?);
+    with_every_helm(|helm| {
         for server in servers {
             let namespace =
                 format!("{}-{}", test[..test.len().min(40)].replace('_', "-"), &helm.version()[..2]);
@@ -50,11 +48,8 @@ pub(crate) fn on_every_server_with_definition(
     check: impl Fn(&ApiServer, &str) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     let _alone = ONE_AT_A_TIME.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-    let servers = match apiserver::servers()? {
-        Ok(servers) => servers,
-        Err(reason) => sorcha_e2e::skip!(test, reason),
-    };
-    let definition = crate::read("crds/generated/sorchapeernetworks.sorcha.org.yaml")?;
+    let servers = require!(apiserver::servers()?);
+    let definition = read_source("crds/generated/sorchapeernetworks.sorcha.org.yaml")?;
     for server in servers {
         let namespace = test.replace('_', "-");
         restricted(server, &namespace)?;
@@ -140,9 +135,8 @@ fn a_definition_that_was_applied_by_hand_is_taken_over() -> anyhow::Result<()> {
 
 #[test]
 fn the_definition_is_upgraded_with_the_chart() -> anyhow::Result<()> {
-    let test = "the_definition_is_upgraded";
-    let released = released_sources!(test, Release::LATEST, &["charts"]);
-    on_every_server(test, |helm, server, namespace| {
+    let released = released_sources!(Release::Latest, &["charts"]);
+    on_every_server("the_definition_is_upgraded", |helm, server, namespace| {
         restricted(server, namespace)?;
         let before = released.path().join("charts/sorcha-operator");
         helm_to(helm, server, &["install"], &before.to_string_lossy(), namespace, &[])?;
@@ -153,7 +147,7 @@ fn the_definition_is_upgraded_with_the_chart() -> anyhow::Result<()> {
 
         helm_to(helm, server, &["upgrade"], &chart(), namespace, &[])?;
         let held = server.kubectl(&["get", DEFINITION, "-o", "json"])?.ok()?.json()?;
-        let wanted = crate::read("crds/generated/sorchapeernetworks.sorcha.org.yaml")?;
+        let wanted = read_source("crds/generated/sorchapeernetworks.sorcha.org.yaml")?;
         let wanted = helm::documents(&wanted)?.remove(0);
         let spec = |definition: &Value| {
             whole(&definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"])
@@ -166,10 +160,9 @@ fn the_definition_is_upgraded_with_the_chart() -> anyhow::Result<()> {
 
 #[test]
 fn an_upgrade_from_the_last_release_installs_the_definition_of_applications() -> anyhow::Result<()> {
-    let test = "an_upgrade_installs_applications";
-    let released = released_sources!(test, Release::LATEST, &["charts"]);
+    let released = released_sources!(Release::Latest, &["charts"]);
     let before = released.path().join("charts/sorcha-operator");
-    on_every_server(test, |helm, server, namespace| {
+    on_every_server("an_upgrade_installs_applications", |helm, server, namespace| {
         restricted(server, namespace)?;
         helm_to(helm, server, &["install"], &before.to_string_lossy(), namespace, &[])?;
         ensure!(server.kubectl(&["get", APPLICATION_DEFINITION])?.code != Some(0), "it is there already");

@@ -1,13 +1,14 @@
 //! Helm's own checks of the chart: lint and version constraints.
 
 use anyhow::ensure;
+use sorcha_e2e::files::read_source;
 use sorcha_e2e::helm;
 
-use crate::{KUBERNETES, matrix, read, with_every_helm};
+use crate::{KUBERNETES, matrix, with_every_helm};
 
 #[test]
 fn helm_lint_reports_nothing() -> anyhow::Result<()> {
-    with_every_helm("helm_lint_reports_nothing", |helm| {
+    with_every_helm(|helm| {
         let chart = helm::chart();
         for (name, more) in matrix()? {
             for kubernetes in KUBERNETES {
@@ -30,9 +31,9 @@ fn helm_lint_reports_nothing() -> anyhow::Result<()> {
 
 #[test]
 fn the_chart_has_the_version_of_the_programs() -> anyhow::Result<()> {
-    let workspace = read("Cargo.toml")?;
+    let workspace = read_source("Cargo.toml")?;
     let version = workspace.lines().find_map(|line| line.strip_prefix("version = ")).unwrap_or_default();
-    let chart = read("charts/sorcha-operator/Chart.yaml")?;
+    let chart = read_source("charts/sorcha-operator/Chart.yaml")?;
     for key in ["version", "appVersion"] {
         let line = format!("{key}: {}", version.trim_matches('"'));
         ensure!(chart.lines().any(|found| found == line), "Chart.yaml has no line `{line}`");
@@ -42,7 +43,7 @@ fn the_chart_has_the_version_of_the_programs() -> anyhow::Result<()> {
 
 #[test]
 fn an_older_kubernetes_is_refused() -> anyhow::Result<()> {
-    with_every_helm("an_older_kubernetes_is_refused", |helm| {
+    with_every_helm(|helm| {
         for old in ["1.32.9", "1.32.0", "1.9.3"] {
             let Err(error) = helm.template(old, &[]) else { anyhow::bail!("{old} is too old") };
             ensure!(format!("{error:#}").contains("it needs 1.33 or later"), "{error:#}");
@@ -53,7 +54,7 @@ fn an_older_kubernetes_is_refused() -> anyhow::Result<()> {
 
 #[test]
 fn the_chart_renders_without_a_cluster() -> anyhow::Result<()> {
-    with_every_helm("the_chart_renders_without_a_cluster", |helm| {
+    with_every_helm(|helm| {
         let chart = helm::chart();
         let chart = chart.to_string_lossy();
         let objects = |more: &[&str]| {

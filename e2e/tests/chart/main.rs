@@ -11,35 +11,21 @@ mod smoke;
 mod strict;
 mod values;
 
-use std::path::{Path, PathBuf};
-
 use anyhow::Context as _;
 use serde_json::Value;
 use sorcha_e2e::helm::{self, Helm};
+use sorcha_e2e::require;
 
 /// The oldest and newest Kubernetes that the chart is rendered for.
 const KUBERNETES: [&str; 2] = ["1.33.0", "1.37.0"];
 
 /// Runs a check with each available Helm. Skips the test if there is none.
-fn with_every_helm(test: &str, check: impl Fn(&Helm) -> anyhow::Result<()>) -> anyhow::Result<()> {
-    let helms = match helm::helms()? {
-        Ok(helms) => helms,
-        Err(reason) => sorcha_e2e::skip!(test, reason),
-    };
+fn with_every_helm(check: impl Fn(&Helm) -> anyhow::Result<()>) -> anyhow::Result<()> {
+    let helms = require!(helm::helms()?);
     for helm in &helms {
         check(helm).with_context(|| format!("with Helm {}", helm.version()))?;
     }
     Ok(())
-}
-
-/// A file of the repository.
-fn repository(path: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)
-}
-
-/// A file of the repository, as text.
-fn read(path: &str) -> anyhow::Result<String> {
-    std::fs::read_to_string(repository(path)).with_context(|| format!("{path} cannot be read"))
 }
 
 /// Named sets of Helm arguments: the defaults, and each values file in the chart's `ci` directory. Together

@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
-use sorcha_e2e::{helm, programs, prometheus};
+use sorcha_e2e::{helm, programs, prometheus, skip};
 
 use crate::{KUBERNETES, matrix, of_kind, rendered, with_every_helm};
 
@@ -21,7 +21,7 @@ fn one<'a>(objects: &'a [Value], kind: &str) -> anyhow::Result<&'a Value> {
 
 #[test]
 fn the_default_objects_match_the_snapshot() -> anyhow::Result<()> {
-    with_every_helm("the_default_objects_match_the_snapshot", |helm| {
+    with_every_helm(|helm| {
         let mut objects = rendered(helm, KUBERNETES[0], &[])?;
         // The CRD has a snapshot test in its own crate, and `rollback.rs` tests its policies.
         objects.retain(|object| object["metadata"]["labels"]["app.kubernetes.io/component"] != "definition");
@@ -39,10 +39,9 @@ fn the_default_objects_match_the_snapshot() -> anyhow::Result<()> {
 
 #[test]
 fn both_majors_of_helm_render_the_same() -> anyhow::Result<()> {
-    let test = "both_majors_of_helm_render_the_same";
     let helms = match helm::helms()? {
         Ok(helms) if helms.len() > 1 => helms,
-        _ => sorcha_e2e::skip!(test, "there is only one Helm: run `cargo xtask chart --prepare`"),
+        _ => skip!("there is only one Helm: run `cargo xtask chart --prepare`"),
     };
     for (name, more) in matrix()? {
         let first = rendered(&helms[0], KUBERNETES[1], &more)?;
@@ -55,7 +54,7 @@ fn both_majors_of_helm_render_the_same() -> anyhow::Result<()> {
 
 #[test]
 fn every_selector_matches_the_pods() -> anyhow::Result<()> {
-    with_every_helm("every_selector_matches_the_pods", |helm| {
+    with_every_helm(|helm| {
         for (name, more) in matrix()? {
             let objects = rendered(helm, KUBERNETES[0], &more)?;
             let deployment = one(&objects, "Deployment")?;
@@ -96,7 +95,7 @@ fn every_selector_matches_the_pods() -> anyhow::Result<()> {
 
 #[test]
 fn a_namespaced_installation_has_no_rights_elsewhere() -> anyhow::Result<()> {
-    with_every_helm("a_namespaced_installation_has_no_rights_elsewhere", |helm| {
+    with_every_helm(|helm| {
         let everywhere = rendered(helm, KUBERNETES[0], &[])?;
         let namespaced = rendered(helm, KUBERNETES[0], &values("namespaced"))?;
         let role = one(&namespaced, "ClusterRole")?;
@@ -139,7 +138,7 @@ fn environment(deployment: &Value, name: &str) -> Option<String> {
 
 #[test]
 fn openshift_gives_the_pods_their_ids() -> anyhow::Result<()> {
-    with_every_helm("openshift_gives_the_pods_their_ids", |helm| {
+    with_every_helm(|helm| {
         let context = |kind: &str, more: &[&str]| {
             let objects = helm.template(KUBERNETES[0], more)?;
             let object = one(&objects, kind)?;
@@ -164,7 +163,7 @@ fn openshift_gives_the_pods_their_ids() -> anyhow::Result<()> {
 
 #[test]
 fn nothing_is_allowed_by_a_star() -> anyhow::Result<()> {
-    with_every_helm("nothing_is_allowed_by_a_star", |helm| {
+    with_every_helm(|helm| {
         for (name, more) in matrix()? {
             let objects = rendered(helm, KUBERNETES[0], &more)?;
             for kind in ["ClusterRole", "Role"] {
@@ -180,7 +179,7 @@ fn nothing_is_allowed_by_a_star() -> anyhow::Result<()> {
 #[test]
 fn every_variable_is_one_that_the_operator_reads() -> anyhow::Result<()> {
     let help = programs::operator(&["run", "--help"])?.ok()?.text();
-    with_every_helm("every_variable_is_one_that_the_operator_reads", |helm| {
+    with_every_helm(|helm| {
         for (name, more) in matrix()? {
             let objects = rendered(helm, KUBERNETES[0], &more)?;
             let variables = &one(&objects, "Deployment")?["spec"]["template"]["spec"]["containers"][0]["env"];
@@ -197,7 +196,7 @@ fn every_variable_is_one_that_the_operator_reads() -> anyhow::Result<()> {
 #[test]
 fn the_test_of_helm_is_one_that_the_program_knows() -> anyhow::Result<()> {
     let help = programs::operator(&["smoke", "--help"])?.ok()?.text();
-    with_every_helm("the_test_of_helm_is_one_that_the_program_knows", |helm| {
+    with_every_helm(|helm| {
         for (name, more) in matrix()? {
             let objects = rendered(helm, KUBERNETES[0], &more)?;
             let args = &one(&objects, "Pod")?["spec"]["containers"][0]["args"];
@@ -215,7 +214,7 @@ fn the_test_of_helm_is_one_that_the_program_knows() -> anyhow::Result<()> {
 #[test]
 fn alerts_and_dashboards_arrive_as_they_are_in_the_files() -> anyhow::Result<()> {
     let file = helm::documents(&std::fs::read_to_string(prometheus::alerts_file())?)?.remove(0);
-    with_every_helm("alerts_and_dashboards_arrive_as_they_are_in_the_files", |helm| {
+    with_every_helm(|helm| {
         let objects = rendered(helm, KUBERNETES[0], &values("everything"))?;
         let rule = one(&objects, "PrometheusRule")?;
         let runbooks = "https://wiki.example/sorcha/runbooks";
@@ -237,7 +236,7 @@ fn alerts_and_dashboards_arrive_as_they_are_in_the_files() -> anyhow::Result<()>
 
 #[test]
 fn an_installer_without_cluster_wide_permissions_needs_none_for_gateways() -> anyhow::Result<()> {
-    with_every_helm("an_installer_needs_no_permission_for_gateways", |helm| {
+    with_every_helm(|helm| {
         let values = ["--set", "watchNamespaces={ledger},crds.install=false,rbac.storageClasses=false"];
         let text = Value::from(helm.template(KUBERNETES[0], &values)?).to_string();
         assert!(text.contains("tlsroutes") && !text.contains("gateways"), "{text}");

@@ -4,13 +4,14 @@ use std::process::Command;
 
 use anyhow::{Context as _, ensure};
 use serde_json::json;
+use sorcha_e2e::files::repository;
 use sorcha_e2e::{helm, programs};
 
-use crate::{KUBERNETES, of_kind, repository, with_every_helm};
+use crate::{KUBERNETES, of_kind, with_every_helm};
 
 #[test]
 fn the_chart_of_a_release_runs_on_amd64_and_arm64() -> anyhow::Result<()> {
-    with_every_helm("the_chart_of_a_release_runs_on_amd64_and_arm64", |helm| {
+    with_every_helm(|helm| {
         let directory = tempfile::tempdir()?;
         let chart = directory.path().join("chart").to_string_lossy().into_owned();
         programs::run(

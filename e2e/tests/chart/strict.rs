@@ -1,25 +1,25 @@
 //! Validates the chart with every value, and the objects of every example, against the strict schemas of the
 //! oldest and the newest Kubernetes. Also validates the examples against our own CRD.
 
-use std::io::Write as _;
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
 use serde_json::{Value, json};
-use sorcha_e2e::programs::{self, ProgramOutput};
-use sorcha_e2e::{apiserver, helm};
+use sorcha_e2e::files::repository;
+use sorcha_e2e::programs;
+use sorcha_e2e::{apiserver, helm, require};
 
-use crate::{KUBERNETES, matrix, rendered, repository, with_every_helm};
+use crate::{KUBERNETES, matrix, rendered, with_every_helm};
 
 /// API versions that are not validated: the schemas of the Prometheus operator's kinds are not part of
 /// Kubernetes.
 const UNKNOWN: [&str; 1] = ["monitoring.coreos.com/v1"];
 
 /// The Python environment with the schemas, made by `cargo xtask chart --prepare`.
-fn python() -> Option<PathBuf> {
-    let directory = apiserver::built("schemas")?;
-    directory.join(".stamp").is_file().then(|| directory.join("bin/python"))
+fn find_python() -> Result<PathBuf, &'static str> {
+    let directory = apiserver::built("schemas").filter(|directory| directory.join(".stamp").is_file());
+    Ok(directory.ok_or("no schemas here: run `cargo xtask chart --prepare`")?.join("bin/python"))
 }
 
 /// Checks that all objects are valid. Each comes with the name of its source.
@@ -38,16 +38,8 @@ fn wrong(python: &PathBuf, objects: &[(String, Value)]) -> anyhow::Result<Vec<St
         "unknown": UNKNOWN,
         "objects": objects,
     });
-    let mut child = Command::new(python)
-        .arg(repository("e2e/tests/chart/strict.py"))
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .context("Python does not start")?;
-    // Cannot deadlock: the script reads all input before it writes.
-    child.stdin.take().context("its input is piped")?.write_all(asked.to_string().as_bytes())?;
-    let output = ProgramOutput::from(child.wait_with_output()?).ok()?;
+    let script = repository("e2e/tests/chart/strict.py");
+    let output = programs::run_with_input(Command::new(python).arg(script), &asked.to_string())?.ok()?;
     let mut lines: Vec<String> = output.text().lines().map(str::to_owned).collect();
     let checks = lines.pop().and_then(|line| line.strip_suffix(" checks")?.parse::<usize>().ok());
     let known =
@@ -56,20 +48,10 @@ fn wrong(python: &PathBuf, objects: &[(String, Value)]) -> anyhow::Result<Vec<St
     Ok(lines)
 }
 
-macro_rules! python_or_skip {
-    ($test:expr) => {
-        match python() {
-            Some(python) => python,
-            None => sorcha_e2e::skip!($test, "no schemas here: run `cargo xtask chart --prepare`"),
-        }
-    };
-}
-
 #[test]
 fn the_chart_fits_strict_schemas_with_every_value() -> anyhow::Result<()> {
-    let test = "the_chart_fits_strict_schemas_with_every_value";
-    let python = python_or_skip!(test);
-    with_every_helm(test, |helm| {
+    let python = require!(find_python());
+    with_every_helm(|helm| {
         let mut objects = Vec::new();
         for (name, more) in matrix()? {
             for object in rendered(helm, KUBERNETES[0], &more)? {
@@ -82,7 +64,7 @@ fn the_chart_fits_strict_schemas_with_every_value() -> anyhow::Result<()> {
 
 #[test]
 fn every_example_and_its_objects_fit_strict_schemas() -> anyhow::Result<()> {
-    let python = python_or_skip!("every_example_and_its_objects_fit_strict_schemas");
+    let python = require!(find_python());
     let mut objects = Vec::new();
     for entry in std::fs::read_dir(repository("crds/examples"))? {
         let file = entry?.path();
@@ -100,7 +82,7 @@ fn every_example_and_its_objects_fit_strict_schemas() -> anyhow::Result<()> {
 
 #[test]
 fn a_slip_of_the_pen_is_found() -> anyhow::Result<()> {
-    let python = python_or_skip!("a_slip_of_the_pen_is_found");
+    let python = require!(find_python());
     let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a"},
         "spec": {"containers": [{"name": "a", "imagePullPolice": "Never"}]}});
     let network = json!({"apiVersion": "sorcha.org/v1alpha1", "kind": "SorchaPeerNetwork",

@@ -5,19 +5,20 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
+use sorcha_e2e::files::read_source;
 use sorcha_e2e::helm;
 
-use crate::{KUBERNETES, matrix, of_kind, read, with_every_helm};
+use crate::{KUBERNETES, matrix, of_kind, with_every_helm};
 
 /// The key that Helm reserves for values shared with subcharts.
 const HELMS_OWN: &str = "global";
 
 fn yaml(path: &str) -> anyhow::Result<Value> {
-    Ok(helm::documents(&read(path)?)?.into_iter().next().unwrap_or_default())
+    Ok(helm::documents(&read_source(path)?)?.into_iter().next().unwrap_or_default())
 }
 
 fn schema() -> anyhow::Result<Value> {
-    Ok(serde_json::from_str(&read("charts/sorcha-operator/values.schema.json")?)?)
+    Ok(serde_json::from_str(&read_source("charts/sorcha-operator/values.schema.json")?)?)
 }
 
 /// The properties of a schema node; `None` if it allows arbitrary content.
@@ -106,7 +107,7 @@ fn check_refused(helm: &helm::Helm, set: &[&str], names: &str) -> anyhow::Result
 
 #[test]
 fn wrong_values_are_refused_by_name() -> anyhow::Result<()> {
-    with_every_helm("wrong_values_are_refused_by_name", |helm| {
+    with_every_helm(|helm| {
         let check = |set: &str, names: &str| check_refused(helm, &[set], names);
         check("replica=3", "'replica'")?;
         check(r#"image.tags="1""#, "'tags'")?;
@@ -131,7 +132,7 @@ fn wrong_values_are_refused_by_name() -> anyhow::Result<()> {
 
 #[test]
 fn only_the_chosen_clients_reach_the_metrics() -> anyhow::Result<()> {
-    with_every_helm("only_the_chosen_clients_reach_the_metrics", |helm| {
+    with_every_helm(|helm| {
         let monitoring =
             r#"{"namespaceSelector":{"matchLabels":{"kubernetes.io/metadata.name":"monitoring"}}}"#;
         let value = r"networkPolicy.metricsFrom[0].namespaceSelector.matchLabels.kubernetes\.io/metadata\.name=monitoring";
@@ -152,7 +153,7 @@ fn only_the_chosen_clients_reach_the_metrics() -> anyhow::Result<()> {
 
 #[test]
 fn one_value_limits_the_metrics_of_the_operator_and_of_the_peers() -> anyhow::Result<()> {
-    with_every_helm("one_value_limits_the_metrics_of_the_operator_and_of_the_peers", |helm| {
+    with_every_helm(|helm| {
         // As docs/operating/install-operator.md has it.
         let objects =
             helm.template(KUBERNETES[0], &["--set", "networkPolicy.metricsNamespaces={monitoring}"])?;

@@ -7,14 +7,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, ensure};
 use jiff::Timestamp;
 use serde_json::{Value, json};
-use sorcha_e2e::cluster::{Cluster, ClusterNetwork, clone};
+use sorcha_e2e::cluster::{Cluster, ClusterNetwork};
+use sorcha_e2e::files::read_source;
 use sorcha_e2e::s3::{self, S3Server};
 use sorcha_e2e::space::condition_message;
-use sorcha_e2e::{figure, skip, wait};
+use sorcha_e2e::{figure, require, wait};
 
-use crate::{cluster_or_skip, node_or_skip};
-
-const TEST: &str = "a_deleted_namespace_is_restored_from_its_bucket_as_the_guide_says";
 /// The network's name in the guide.
 pub(crate) const NAME: &str = "archive";
 pub(crate) const SOURCE: &str = "archive-peers-0";
@@ -39,10 +37,8 @@ struct Lost {
 
 #[test]
 fn a_deleted_namespace_is_restored_from_its_bucket_as_the_guide_says() -> anyhow::Result<()> {
-    let cluster = node_or_skip!(TEST);
-    if let Err(reason) = s3::find_seaweedfs() {
-        skip!(TEST, reason);
-    }
+    let cluster = require!(Cluster::own());
+    require!(s3::find_seaweedfs());
     cluster.install()?;
     let server = start_server(cluster)?;
 
@@ -94,7 +90,7 @@ fn back_up(network: &ClusterNetwork, server: &S3Server) -> anyhow::Result<Lost> 
             "{kind} is not {status}"
         );
     }
-    figure(TEST, &format!("with a wrong key: {message}"))?;
+    figure(&format!("with a wrong key: {message}"))?;
     apply_credentials(network, server, s3::SECRET_KEY)?;
 
     plugin(network, &["register", "create-open", ""])?;
@@ -138,10 +134,7 @@ fn restore(network: &ClusterNetwork, server: &S3Server, lost: &Lost) -> anyhow::
     ensure!(printed.contains(&fingerprint), "the status does not name the root {fingerprint}:\n{printed}");
     await_condition(network, "RegistersDeclared", "True", Some("AllDeclared"))?;
     await_restored(network, lost)?;
-    figure(
-        TEST,
-        &format!("all is back at three peers {:.0} s after the manifest", began.elapsed().as_secs_f64()),
-    )?;
+    figure(&format!("all is back at three peers {:.0} s after the manifest", began.elapsed().as_secs_f64()))?;
 
     let continued = tail(network, SOURCE, &["--cursor", "app", "--yes", "--no-follow"])?;
     let is_at_place =
@@ -215,7 +208,7 @@ pub(crate) fn follow_guide(
     section: &str,
     fingerprint: &str,
 ) -> anyhow::Result<String> {
-    let page = std::fs::read_to_string(clone("docs/operating/backup.md"))?;
+    let page = read_source("docs/operating/backup.md")?;
     let section =
         page.split("\n## ").find(|it| it.starts_with(section)).context("the guide has the section")?;
     let commands = section.lines().filter(|line| line.starts_with("    "));

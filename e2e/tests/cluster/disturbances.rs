@@ -6,10 +6,8 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use serde_json::json;
 use sorcha_e2e::cluster::{Cluster, ClusterNetwork, OPERATOR_NAMESPACE, Traffic, check, kill_peer};
-use sorcha_e2e::figure;
 use sorcha_e2e::wait;
-
-use crate::{cluster_or_skip, node_or_skip};
+use sorcha_e2e::{figure, require};
 
 /// Peers of each network.
 const PEERS: u32 = 3;
@@ -20,7 +18,6 @@ const DONE_MAX: Duration = Duration::from_secs(240);
 /// Runs `disturb` on a network under load, then checks that nothing was lost and that some peer always
 /// accepted.
 fn under_traffic(
-    test: &str,
     cluster: &'static Cluster,
     name: &str,
     disturb: impl FnOnce(&ClusterNetwork) -> anyhow::Result<()>,
@@ -34,10 +31,10 @@ fn under_traffic(
     // Traffic must also flow after the disruption.
     std::thread::sleep(Duration::from_secs(2));
     let report = traffic.stop();
-    figure(test, &report.to_string())?;
+    figure(&report.to_string())?;
     done.with_context(|| network.story())?;
     network.await_held(&peers, &report.ids).with_context(|| network.story())?;
-    figure(test, &format!("0 of {} acknowledged lost at {PEERS} peers", report.ids.len()))?;
+    figure(&format!("0 of {} acknowledged lost at {PEERS} peers", report.ids.len()))?;
     check(report.seconds_without == 0, "there were seconds in which no peer accepted")
 }
 
@@ -52,16 +49,15 @@ fn give_next_image(cluster: &Cluster) -> anyhow::Result<()> {
 
 #[test]
 fn a_change_of_the_image_replaces_one_pod_after_the_other() -> anyhow::Result<()> {
-    let test = "a_change_of_the_image_replaces_one_pod_after_the_other";
-    let cluster = node_or_skip!(test);
+    let cluster = require!(Cluster::own());
     give_next_image(cluster)?;
-    under_traffic(test, cluster, "image", |network| {
+    under_traffic(cluster, "image", |network| {
         let before = network.pods()?;
         let began = Instant::now();
         network.change(&json!({"image": NEXT_IMAGE}))?;
         let after = network.await_pods(PEERS as usize, &before)?;
         network.await_ready()?;
-        figure(test, &format!("{PEERS} pods replaced in {:.1} s", began.elapsed().as_secs_f64()))?;
+        figure(&format!("{PEERS} pods replaced in {:.1} s", began.elapsed().as_secs_f64()))?;
         let all = after.iter().all(|pod| pod.images.values().any(|image| image == NEXT_IMAGE));
         check(all, "every pod runs the new image")
     })
@@ -69,23 +65,21 @@ fn a_change_of_the_image_replaces_one_pod_after_the_other() -> anyhow::Result<()
 
 #[test]
 fn a_change_of_the_configuration_replaces_one_pod_after_the_other() -> anyhow::Result<()> {
-    let test = "a_change_of_the_configuration_replaces_one_pod_after_the_other";
-    let cluster = cluster_or_skip!(test);
-    under_traffic(test, cluster, "config", |network| {
+    let cluster = require!(Cluster::any());
+    under_traffic(cluster, "config", |network| {
         let before = network.pods()?;
         let began = Instant::now();
         network.change(&json!({"discovery": {"heartbeatInterval": "2s"}}))?;
         network.await_pods(PEERS as usize, &before)?;
         network.await_ready()?;
-        figure(test, &format!("{PEERS} pods replaced in {:.1} s", began.elapsed().as_secs_f64()))
+        figure(&format!("{PEERS} pods replaced in {:.1} s", began.elapsed().as_secs_f64()))
     })
 }
 
 #[test]
 fn pods_are_evicted_one_at_a_time() -> anyhow::Result<()> {
-    let test = "pods_are_evicted_one_at_a_time";
-    let cluster = cluster_or_skip!(test);
-    under_traffic(test, cluster, "evicted", |network| {
+    let cluster = require!(Cluster::any());
+    under_traffic(cluster, "evicted", |network| {
         let before = network.pods()?;
         let mut refused = 0_u32;
         // Evict all pods at once, as a node drain does. The disruption budget allows one at a time.
@@ -102,7 +96,7 @@ fn pods_are_evicted_one_at_a_time() -> anyhow::Result<()> {
         })?;
         network.await_pods(PEERS as usize, &before)?;
         network.await_ready()?;
-        figure(test, &format!("{refused} evictions had to wait for the budget"))?;
+        figure(&format!("{refused} evictions had to wait for the budget"))?;
         check(refused > 0, "the disruption budget held nothing back")
     })
 }
@@ -125,9 +119,8 @@ fn evict(network: &ClusterNetwork, pod: &str) -> anyhow::Result<bool> {
 
 #[test]
 fn killed_and_deleted_pods_come_back_with_their_data() -> anyhow::Result<()> {
-    let test = "killed_and_deleted_pods_come_back_with_their_data";
-    let cluster = cluster_or_skip!(test);
-    under_traffic(test, cluster, "killed", |network| {
+    let cluster = require!(Cluster::any());
+    under_traffic(cluster, "killed", |network| {
         for (at, pod) in network.pods()?.into_iter().enumerate() {
             // On the test cluster, crash the process. For the last pod, and on other clusters, delete the pod
             // without a grace period.
@@ -149,9 +142,8 @@ fn killed_and_deleted_pods_come_back_with_their_data() -> anyhow::Result<()> {
 
 #[test]
 fn an_operator_that_is_killed_goes_on_where_it_was() -> anyhow::Result<()> {
-    let test = "an_operator_that_is_killed_goes_on_where_it_was";
-    let cluster = cluster_or_skip!(test);
-    under_traffic(test, cluster, "operatorless", |network| {
+    let cluster = require!(Cluster::any());
+    under_traffic(cluster, "operatorless", |network| {
         let before = network.pods()?;
         network.change(&json!({"discovery": {"heartbeatInterval": "3s"}}))?;
         wait::until("the first pod is replaced", DONE_MAX, || {
@@ -164,15 +156,14 @@ fn an_operator_that_is_killed_goes_on_where_it_was() -> anyhow::Result<()> {
         cluster.kubectl(&kill)?.ok()?;
         network.await_pods(PEERS as usize, &before)?;
         network.await_ready()?;
-        figure(test, &format!("done {:.1} s after the operator was killed", began.elapsed().as_secs_f64()))
+        figure(&format!("done {:.1} s after the operator was killed", began.elapsed().as_secs_f64()))
     })
 }
 
 #[test]
 fn a_killed_api_server_disturbs_no_peer() -> anyhow::Result<()> {
-    let test = "a_killed_api_server_disturbs_no_peer";
-    let cluster = node_or_skip!(test);
-    under_traffic(test, cluster, "serverless", |network| {
+    let cluster = require!(Cluster::own());
+    under_traffic(cluster, "serverless", |network| {
         let before = network.pods()?;
         cluster.kill_program("kube-apiserver")?;
         let after = wait::until("the API server is back", DONE_MAX, || network.pods().ok())?;
@@ -186,9 +177,8 @@ fn a_killed_api_server_disturbs_no_peer() -> anyhow::Result<()> {
 
 #[test]
 fn a_restart_of_etcd_disturbs_no_peer() -> anyhow::Result<()> {
-    let test = "a_restart_of_etcd_disturbs_no_peer";
-    let cluster = node_or_skip!(test);
-    under_traffic(test, cluster, "storeless", |network| {
+    let cluster = require!(Cluster::own());
+    under_traffic(cluster, "storeless", |network| {
         let before = network.pods()?;
         cluster.kill_program("etcd")?;
         let after = wait::until("etcd is back", DONE_MAX, || network.pods().ok())?;

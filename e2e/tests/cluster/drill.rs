@@ -7,19 +7,17 @@ use std::time::Instant;
 
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
-use sorcha_e2e::cluster::ClusterNetwork;
+use sorcha_e2e::cluster::{Cluster, ClusterNetwork};
 use sorcha_e2e::s3::{self, S3Server};
 use sorcha_e2e::space::condition_message;
-use sorcha_e2e::{figure, programs, skip, wait};
+use sorcha_e2e::{figure, programs, require, wait};
 
 use crate::applications::shop::Shop;
 use crate::backup::{
     BUCKET, CUSTOMERS, NAME, SOON, SOURCE, apply_credentials, apply_secret, await_backup, await_condition,
     follow_guide, note_fingerprint, plugin, spec, start_server, story, tail,
 };
-use crate::{cluster_or_skip, node_or_skip};
 
-const TEST: &str = "a_drill_beside_production_changes_nothing_that_production_restores";
 /// Orders that production's application publishes and handles before the drill.
 const HANDLED: usize = 100;
 /// Orders that wait for production's application. The drill's application handles the first group too.
@@ -51,10 +49,8 @@ impl OffSite {
 
 #[test]
 fn a_drill_beside_production_changes_nothing_that_production_restores() -> anyhow::Result<()> {
-    let cluster = node_or_skip!(TEST);
-    if let Err(reason) = s3::find_seaweedfs() {
-        skip!(TEST, reason);
-    }
+    let cluster = require!(Cluster::own());
+    require!(s3::find_seaweedfs());
     cluster.install()?;
     let began = Instant::now();
     let off_site =
@@ -69,7 +65,7 @@ fn a_drill_beside_production_changes_nothing_that_production_restores() -> anyho
     drop(drill);
 
     lose_and_restore(&production, &shop, &off_site, &fingerprint).with_context(|| story(&production))?;
-    figure(TEST, &format!("drill, loss and restore take {} s", began.elapsed().as_secs()))?;
+    figure(&format!("drill, loss and restore take {} s", began.elapsed().as_secs()))?;
     Ok(())
 }
 

@@ -5,19 +5,16 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use serde_json::json;
-use sorcha_e2e::cluster::{ClusterNetwork, OPERATOR_NAMESPACE, check};
-use sorcha_e2e::figure;
+use sorcha_e2e::cluster::{Cluster, ClusterNetwork, OPERATOR_NAMESPACE, check};
 use sorcha_e2e::wait;
-
-use crate::cluster_or_skip;
+use sorcha_e2e::{figure, require};
 
 /// Timeout for each step.
 const DONE_MAX: Duration = Duration::from_secs(300);
 
 #[test]
 fn growing_to_ten_and_back_restarts_no_other_pod() -> anyhow::Result<()> {
-    let test = "growing_to_ten_and_back_restarts_no_other_pod";
-    let cluster = cluster_or_skip!(test);
+    let cluster = require!(Cluster::any());
     cluster.install()?;
     let network = ClusterNetwork::start(cluster, "scaled", 3)?;
     let first = network.pods()?;
@@ -42,18 +39,18 @@ fn growing_to_ten_and_back_restarts_no_other_pod() -> anyhow::Result<()> {
         wait::until("seven peers have left", DONE_MAX, || network.pods().ok().filter(|pods| pods.len() == 3));
     let left = left.with_context(|| network.story())?;
     network.await_ready()?;
-    figure(
-        test,
-        &format!("3 to 10 in {:.1} s, 10 to 3 in {:.1} s", grew.as_secs_f64(), began.elapsed().as_secs_f64()),
-    )?;
+    figure(&format!(
+        "3 to 10 in {:.1} s, 10 to 3 in {:.1} s",
+        grew.as_secs_f64(),
+        began.elapsed().as_secs_f64()
+    ))?;
     check(left == first, "shrinking changed the pods that stay")?;
     network.await_held(&network.peers(3), &ids)
 }
 
 #[test]
 fn an_application_speaks_to_its_peer_on_loopback() -> anyhow::Result<()> {
-    let test = "an_application_speaks_to_its_peer_on_loopback";
-    let cluster = cluster_or_skip!(test);
+    let cluster = require!(Cluster::any());
     cluster.install()?;
     let network = ClusterNetwork::new(cluster, "application")?;
     let image = concat!("sorcha-peer:", env!("CARGO_PKG_VERSION"));
@@ -82,21 +79,17 @@ fn an_application_speaks_to_its_peer_on_loopback() -> anyhow::Result<()> {
         });
         read.with_context(|| network.story())?;
     }
-    figure(
-        test,
-        &format!(
-            "submitted by one application and read by both, each at 127.0.0.1:7451, in {:.1} s",
-            began.elapsed().as_secs_f64()
-        ),
-    )?;
+    figure(&format!(
+        "submitted by one application and read by both, each at 127.0.0.1:7451, in {:.1} s",
+        began.elapsed().as_secs_f64()
+    ))?;
     let pods = network.pods()?;
     check(pods.iter().all(|pod| pod.restarts == 0), "the peer was there before its application")
 }
 
 #[test]
 fn an_application_that_ends_slowly_leaves_its_peer_time_to_end() -> anyhow::Result<()> {
-    let test = "an_application_that_ends_slowly_leaves_its_peer_time_to_end";
-    let cluster = cluster_or_skip!(test);
+    let cluster = require!(Cluster::any());
     cluster.install()?;
     let network = ClusterNetwork::new(cluster, "slow")?;
     // The preStop sleep exceeds the peer's shutdown deadline. Kubernetes signals the peer only after the
@@ -127,13 +120,12 @@ fn an_application_that_ends_slowly_leaves_its_peer_time_to_end() -> anyhow::Resu
         last.contains("stopped"),
         &format!("the peer was killed before it had ended; it said last: {last}"),
     )?;
-    figure(test, &format!("pod gone in {:.1} s", took.as_secs_f64()))
+    figure(&format!("pod gone in {:.1} s", took.as_secs_f64()))
 }
 
 #[test]
 fn a_namespace_ends_while_no_operator_runs() -> anyhow::Result<()> {
-    let test = "a_namespace_ends_while_no_operator_runs";
-    let cluster = cluster_or_skip!(test);
+    let cluster = require!(Cluster::any());
     cluster.install()?;
     let network = ClusterNetwork::start(cluster, "abandoned", 2)?;
     cluster.upgrade(&["replicas=1"])?;
@@ -147,10 +139,10 @@ fn a_namespace_ends_while_no_operator_runs() -> anyhow::Result<()> {
     let took = began.elapsed();
     scale("--replicas=1")?;
     output?.ok().context("the namespace does not end without the operator")?;
-    figure(test, &format!("namespace gone in {:.1} s", took.as_secs_f64()))
+    figure(&format!("namespace gone in {:.1} s", took.as_secs_f64()))
 }
 
-fn deployment(cluster: &sorcha_e2e::cluster::Cluster) -> anyhow::Result<String> {
+fn deployment(cluster: &Cluster) -> anyhow::Result<String> {
     let select = "app.kubernetes.io/name=sorcha-operator";
     let name = "jsonpath={.items[0].metadata.name}";
     let output =
@@ -160,8 +152,7 @@ fn deployment(cluster: &sorcha_e2e::cluster::Cluster) -> anyhow::Result<String> 
 
 #[test]
 fn everything_runs_where_only_the_restricted_standard_is_allowed() -> anyhow::Result<()> {
-    let test = "everything_runs_where_only_the_restricted_standard_is_allowed";
-    let cluster = cluster_or_skip!(test);
+    let cluster = require!(Cluster::any());
     cluster.install()?;
     let network = ClusterNetwork::start(cluster, "restricted", 1)?;
     // Confirm that the standard is enforced: a pod that violates it is refused in both namespaces.

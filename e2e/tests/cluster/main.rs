@@ -17,26 +17,3 @@ mod slips;
 mod smoke;
 mod upgrade;
 mod volumes;
-
-/// Returns the cluster, or skips the test.
-macro_rules! cluster_or_skip {
-    ($test:expr) => {
-        match sorcha_e2e::cluster::cluster() {
-            Ok(cluster) => cluster,
-            Err(reason) => sorcha_e2e::skip!($test, reason),
-        }
-    };
-}
-
-/// Returns the test cluster, or skips the test. For tests that are too invasive for an external cluster.
-macro_rules! node_or_skip {
-    ($test:expr) => {{
-        let cluster = cluster_or_skip!($test);
-        if !cluster.is_own() {
-            sorcha_e2e::skip!($test, "only the cluster of `cargo xtask cluster up` is treated like this");
-        }
-        cluster
-    }};
-}
-
-pub(crate) use {cluster_or_skip, node_or_skip};

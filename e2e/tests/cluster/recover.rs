@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 use sorcha_e2e::cluster::{Cluster, ClusterNetwork};
+use sorcha_e2e::require;
 
 use crate::backup::plugin;
-use crate::{cluster_or_skip, node_or_skip};
 
 /// A network of two peers with a history. The test cluster deletes the volumes that it provisions, so this
 /// one has a class of its own.
@@ -114,7 +114,7 @@ impl Drop for Disaster {
 
 #[test]
 fn a_deleted_namespace_returns_from_its_volumes_under_a_new_authority() -> anyhow::Result<()> {
-    let cluster = node_or_skip!("a_deleted_namespace_returns_from_its_volumes_under_a_new_authority");
+    let cluster = require!(Cluster::own());
     let disaster = Disaster::prepare(cluster, "deleted")?;
     let show = ["cert", "show", "/run/sorcha/tls/ca.crt", "-o", "json"];
     let shown = cluster.exec(&disaster.network.namespace, "deleted-peers-0", &show)?.ok()?.json()?;
@@ -137,7 +137,7 @@ fn a_deleted_namespace_returns_from_its_volumes_under_a_new_authority() -> anyho
 
 #[test]
 fn a_recreated_network_returns_to_its_old_volumes_despite_an_interruption() -> anyhow::Result<()> {
-    let cluster = node_or_skip!("a_recreated_network_returns_to_its_old_volumes_despite_an_interruption");
+    let cluster = require!(Cluster::own());
     let disaster = Disaster::prepare(cluster, "recreated")?;
     let network = &disaster.network;
     network.recreate_namespace()?;

@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
-use sorcha_e2e::cluster::{ClusterNetwork, clone};
-use sorcha_e2e::wait;
-
-use crate::{cluster_or_skip, node_or_skip};
+use sorcha_e2e::cluster::{Cluster, ClusterNetwork};
+use sorcha_e2e::files::read_source;
+use sorcha_e2e::{require, wait};
 
 /// A `podTemplate` with the container `shop`, which works unless `changes` break it.
 pub(crate) fn template(changes: &Value) -> Value {
@@ -27,7 +26,7 @@ pub(crate) fn template(changes: &Value) -> Value {
 
 #[test]
 fn a_corrected_application_rolls_out_and_a_broken_one_stops_at_its_first_pod() -> anyhow::Result<()> {
-    let cluster = node_or_skip!("a_corrected_application_rolls_out_and_a_broken_one_stops_at_its_first_pod");
+    let cluster = require!(Cluster::own());
     cluster.install()?;
     let network = ClusterNetwork::new(cluster, "corrected")?;
     let apply = |changes: Value| network.apply(&json!({"replicas": 2, "podTemplate": template(&changes)}));
@@ -52,7 +51,7 @@ fn a_corrected_application_rolls_out_and_a_broken_one_stops_at_its_first_pod() -
 
 #[test]
 fn unready_applications_leave_their_peers_reachable_and_protected() -> anyhow::Result<()> {
-    let cluster = node_or_skip!("unready_applications_leave_their_peers_reachable_and_protected");
+    let cluster = require!(Cluster::own());
     cluster.install()?;
     let network = ClusterNetwork::new(cluster, "unready")?;
     let namespace = &network.namespace;
@@ -90,9 +89,9 @@ fn unready_applications_leave_their_peers_reachable_and_protected() -> anyhow::R
 
 #[test]
 fn the_commands_of_the_sidecar_guide_work() -> anyhow::Result<()> {
-    let cluster = node_or_skip!("the_commands_of_the_sidecar_guide_work");
+    let cluster = require!(Cluster::own());
     cluster.install()?;
-    let page = std::fs::read_to_string(clone("docs/guides/sidecar.md"))?;
+    let page = read_source("docs/guides/sidecar.md")?;
     let directory = tempfile::tempdir()?;
     let run =
         |line: &str| anyhow::Ok(cluster.shell(directory.path(), line)?.ok().context(line.to_owned())?.text());

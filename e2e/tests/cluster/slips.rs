@@ -6,14 +6,12 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use serde_json::json;
-use sorcha_e2e::cluster::ClusterNetwork;
-use sorcha_e2e::wait;
-
-use crate::{cluster_or_skip, node_or_skip};
+use sorcha_e2e::cluster::{Cluster, ClusterNetwork};
+use sorcha_e2e::{require, wait};
 
 #[test]
 fn pools_find_each_other_without_the_default_pool() -> anyhow::Result<()> {
-    let cluster = cluster_or_skip!("pools_find_each_other_without_the_default_pool");
+    let cluster = require!(Cluster::any());
     cluster.install()?;
     let network = ClusterNetwork::new(cluster, "zones")?;
     network.apply(
@@ -26,7 +24,7 @@ fn pools_find_each_other_without_the_default_pool() -> anyhow::Result<()> {
 
 #[test]
 fn a_mistyped_storage_class_is_cured_by_the_command_in_the_status() -> anyhow::Result<()> {
-    let cluster = node_or_skip!("a_mistyped_storage_class_is_cured_by_the_command_in_the_status");
+    let cluster = require!(Cluster::own());
     cluster.install()?;
     let network = ClusterNetwork::new(cluster, "class")?;
     network.apply(&json!({"replicas": 1, "storage": {"className": "standrad"}}))?;
@@ -42,7 +40,7 @@ fn a_mistyped_storage_class_is_cured_by_the_command_in_the_status() -> anyhow::R
 
 #[test]
 fn common_labels_reach_every_object_and_are_removed_again() -> anyhow::Result<()> {
-    let cluster = cluster_or_skip!("common_labels_reach_every_object_and_are_removed_again");
+    let cluster = require!(Cluster::any());
     cluster.install()?;
     let network = ClusterNetwork::new(cluster, "labels")?;
     let kinds =

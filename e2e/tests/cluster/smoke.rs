@@ -4,20 +4,17 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use serde_json::json;
-use sorcha_e2e::cluster::{ClusterNetwork, OPERATOR_NAMESPACE, RELEASE, Traffic, check, clone};
-use sorcha_e2e::figure;
+use sorcha_e2e::cluster::{Cluster, ClusterNetwork, OPERATOR_NAMESPACE, RELEASE, Traffic, check, clone};
 use sorcha_e2e::wait;
+use sorcha_e2e::{figure, require};
 use sorcha_stopwatch::Stopwatch;
-
-use crate::{cluster_or_skip, node_or_skip};
 
 /// Target time from `helm install` to a Ready network, with the images already present.
 const READY_MAX: Duration = Duration::from_secs(60);
 
 #[test]
 fn smoke_1_the_quickstart_is_ready_within_a_minute_and_a_transaction_reaches_all() -> anyhow::Result<()> {
-    let test = "smoke_1_the_quickstart_is_ready_within_a_minute_and_a_transaction_reaches_all";
-    let cluster = cluster_or_skip!(test);
+    let cluster = require!(Cluster::any());
     let installed = cluster.install()?;
     // Apply the unchanged file to the current namespace, as a user would.
     let network = ClusterNetwork::new(cluster, "quickstart")?;
@@ -27,14 +24,11 @@ fn smoke_1_the_quickstart_is_ready_within_a_minute_and_a_transaction_reaches_all
     let took = began.elapsed();
     let without_load = began.elapsed_without_load();
     ready.with_context(|| network.story())?;
-    figure(
-        test,
-        &format!(
-            "helm install {:.1} s, five peers ready {:.1} s after kubectl apply",
-            installed.as_secs_f64(),
-            took.as_secs_f64()
-        ),
-    )?;
+    figure(&format!(
+        "helm install {:.1} s, five peers ready {:.1} s after kubectl apply",
+        installed.as_secs_f64(),
+        took.as_secs_f64()
+    ))?;
     check(installed + without_load < READY_MAX, "installation and quickstart took longer than a minute")?;
     let pods = network.pods()?;
     check(pods.len() == 5 && pods.iter().all(|pod| pod.is_ready), "Ready means five ready pods")?;
@@ -51,32 +45,27 @@ fn smoke_1_the_quickstart_is_ready_within_a_minute_and_a_transaction_reaches_all
         let line = cluster.exec(&network.namespace, &peer, &args)?.ok()?.json()?;
         check(line["id"] == id.as_str(), "every pod shows the same transaction")?;
     }
-    figure(
-        test,
-        &format!(
-            "submitted in one pod and read in all five in {:.1} s, six kubectl exec",
-            began.elapsed().as_secs_f64()
-        ),
-    )
+    figure(&format!(
+        "submitted in one pod and read in all five in {:.1} s, six kubectl exec",
+        began.elapsed().as_secs_f64()
+    ))
 }
 
 #[test]
 fn smoke_2_helm_test_passes() -> anyhow::Result<()> {
-    let test = "smoke_2_helm_test_passes";
-    let cluster = cluster_or_skip!(test);
+    let cluster = require!(Cluster::any());
     cluster.install()?;
     let began = Instant::now();
     // No `--logs`: Helm deletes the test pod when it succeeds.
     let output = cluster.helm(&["test", RELEASE, "-n", OPERATOR_NAMESPACE, "--timeout", "300s"])?;
-    figure(test, &format!("helm test {:.1} s", began.elapsed().as_secs_f64()))?;
+    figure(&format!("helm test {:.1} s", began.elapsed().as_secs_f64()))?;
     output.ok().with_context(|| cluster.operator_log().unwrap_or_default())?;
     Ok(())
 }
 
 #[test]
 fn smoke_3_an_upgrade_of_the_chart_keeps_every_pod_of_a_network() -> anyhow::Result<()> {
-    let test = "smoke_3_an_upgrade_of_the_chart_keeps_every_pod_of_a_network";
-    let cluster = cluster_or_skip!(test);
+    let cluster = require!(Cluster::any());
     cluster.install()?;
     let network = ClusterNetwork::start(cluster, "upgrade", 3)?;
     let before = network.pods()?;
@@ -105,8 +94,7 @@ fn smoke_3_an_upgrade_of_the_chart_keeps_every_pod_of_a_network() -> anyhow::Res
 
 #[test]
 fn smoke_5_kubectl_sorcha_reaches_peers_through_a_real_kubelet() -> anyhow::Result<()> {
-    let test = "smoke_5_kubectl_sorcha_reaches_peers_through_a_real_kubelet";
-    let cluster = cluster_or_skip!(test);
+    let cluster = require!(Cluster::any());
     cluster.install()?;
     let network = ClusterNetwork::start(cluster, "plugin", 3)?;
     let run = |args: &[&str]| cluster.plugin(&network.namespace, args);
@@ -143,8 +131,7 @@ fn smoke_5_kubectl_sorcha_reaches_peers_through_a_real_kubelet() -> anyhow::Resu
 
 #[test]
 fn smoke_6_certificates_come_in_both_ways() -> anyhow::Result<()> {
-    let test = "smoke_6_certificates_come_in_both_ways";
-    let cluster = cluster_or_skip!(test);
+    let cluster = require!(Cluster::any());
     cluster.install()?;
     let of_secret = ClusterNetwork::new(cluster, "secret")?;
     of_secret.apply(&json!({"replicas": 2, "tls": {"delivery": "secret"}}))?;
@@ -174,15 +161,14 @@ fn smoke_6_certificates_come_in_both_ways() -> anyhow::Result<()> {
 
 #[test]
 fn smoke_4_an_upgrade_from_an_earlier_chart_keeps_every_pod_running() -> anyhow::Result<()> {
-    let test = "smoke_4_an_upgrade_from_an_earlier_chart_keeps_every_pod_running";
-    let cluster = node_or_skip!(test);
-    let outcome = upgrade_from_before(test, cluster);
+    let cluster = require!(Cluster::own());
+    let outcome = upgrade_from_before(cluster);
     // Restore the current chart for later tests, whatever the outcome.
     cluster.upgrade(&[])?;
     outcome
 }
 
-fn upgrade_from_before(test: &str, cluster: &'static sorcha_e2e::cluster::Cluster) -> anyhow::Result<()> {
+fn upgrade_from_before(cluster: &'static Cluster) -> anyhow::Result<()> {
     cluster.install_before(&["replicas=2"])?;
     let network = ClusterNetwork::new(cluster, "earlier")?;
     network.apply(&json!({"replicas": 3}))?;
@@ -207,21 +193,18 @@ fn upgrade_from_before(test: &str, cluster: &'static sorcha_e2e::cluster::Cluste
     let report = traffic.stop();
     let after = grown.with_context(|| network.story())?;
     network.await_ready()?;
-    figure(test, &format!("helm upgrade {:.1} s; {report}", took.as_secs_f64()))?;
+    figure(&format!("helm upgrade {:.1} s; {report}", took.as_secs_f64()))?;
     let kept = before.iter().all(|pod| after.contains(pod));
     check(kept, "the upgrade changed pods of a network")?;
     check(report.seconds_without == 0, "there were seconds in which no peer accepted")?;
     network.await_held(&peers, &report.ids).with_context(|| network.story())?;
-    figure(
-        test,
-        &format!(
-            "3 pods kept with uid and restarts, 0 of {} acknowledged lost at {peers:?}",
-            report.ids.len()
-        ),
-    )
+    figure(&format!(
+        "3 pods kept with uid and restarts, 0 of {} acknowledged lost at {peers:?}",
+        report.ids.len()
+    ))
 }
 
-fn operator_pods(cluster: &sorcha_e2e::cluster::Cluster) -> anyhow::Result<Vec<String>> {
+fn operator_pods(cluster: &Cluster) -> anyhow::Result<Vec<String>> {
     let select = "app.kubernetes.io/name=sorcha-operator";
     let names = "jsonpath={.items[*].metadata.name}";
     // Excludes finished pods of `helm test`.

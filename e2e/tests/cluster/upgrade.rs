@@ -6,35 +6,31 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context as _, ensure};
-use serde_json::{Value, json};
+use serde_json::json;
 use sha2::{Digest as _, Sha256};
+use sorcha_e2e::client::id_of;
 use sorcha_e2e::cluster::{Cluster, ClusterNetwork, RELEASE, Traffic};
 use sorcha_e2e::programs::run;
 use sorcha_e2e::released::{Release, Released};
-use sorcha_e2e::{figure, skip};
+use sorcha_e2e::{figure, require};
 
 use crate::sidecar::template;
-use crate::{cluster_or_skip, node_or_skip};
 
 /// An open register and a private one.
 const REGISTERS: [&str; 2] = ["prices", "acme/orders"];
 
 #[test]
 fn a_network_of_the_latest_release_is_upgraded_under_load_and_loses_nothing() -> anyhow::Result<()> {
-    let test = "a_network_of_the_latest_release_is_upgraded_under_load_and_loses_nothing";
-    let cluster = node_or_skip!(test);
-    let released = match Release::LATEST.programs() {
-        Ok(released) => released,
-        Err(reason) => skip!(test, reason),
-    };
+    let cluster = require!(Cluster::own());
+    let released = require!(Release::Latest.programs());
     cluster.install()?;
-    let outcome = upgrade(test, cluster, released);
+    let outcome = upgrade(cluster, released);
     // Later tests need this checkout's chart, whatever the outcome.
     cluster.upgrade(&[])?;
     outcome
 }
 
-fn upgrade(test: &str, cluster: &'static Cluster, released: &Released) -> anyhow::Result<()> {
+fn upgrade(cluster: &'static Cluster, released: &Released) -> anyhow::Result<()> {
     let version = released.release.version();
     import_program(cluster, "sorcha-peer", version, &released.peer)?;
     import_program(cluster, "sorcha-operator", version, &released.operator)?;
@@ -81,7 +77,7 @@ fn upgrade(test: &str, cluster: &'static Cluster, released: &Released) -> anyhow
     let skipped = submitted.iter().filter(|id| !read_before.contains(*id) && !read_after.contains(*id));
     ensure!(skipped.count() == 0, "the cursor has skipped transactions");
     ensure!(!read_before.is_empty() && read_before.is_disjoint(&read_after), "the cursor has started over");
-    figure(test, &report.to_string())
+    figure(&report.to_string())
 }
 
 /// Submits to both registers at each peer, because the load passes over refusals. Returns the ids.
@@ -99,12 +95,8 @@ fn submit_everywhere(network: &ClusterNetwork, peers: &[String]) -> anyhow::Resu
 /// Acknowledges all that waits for a cursor, with the pod's own program. Returns the ids.
 fn read_cursor(network: &ClusterNetwork, peer: &str) -> anyhow::Result<BTreeSet<String>> {
     let tail = ["tail", "--cursor", "billing", "--no-follow", "--yes", "-o", "json"];
-    let output = network.cluster.exec(&network.namespace, peer, &tail)?.ok()?.text();
-    let read_id = |line: &str| {
-        let transaction: Value = serde_json::from_str(line)?;
-        Ok(transaction["id"].as_str().context("tail prints ids")?.to_owned())
-    };
-    output.lines().map(read_id).collect()
+    let output = network.cluster.exec(&network.namespace, peer, &tail)?.ok()?;
+    output.json_lines()?.iter().map(id_of).collect()
 }
 
 /// Imports an image with a program of this machine, and the shared libraries that it needs.

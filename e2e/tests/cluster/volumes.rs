@@ -7,11 +7,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use serde_json::{Value, json};
-use sorcha_e2e::cluster::{ClusterNetwork, check, kill_peer};
-use sorcha_e2e::figure;
+use sorcha_e2e::cluster::{Cluster, ClusterNetwork, check, kill_peer};
+use sorcha_e2e::{figure, require};
 use sorcha_e2e::{store_files, wait};
-
-use crate::{cluster_or_skip, node_or_skip};
 
 /// Timeout for each step.
 const DONE_MAX: Duration = Duration::from_secs(240);
@@ -67,8 +65,7 @@ fn directory(network: &ClusterNetwork, peer: &str) -> anyhow::Result<PathBuf> {
 
 #[test]
 fn a_peer_whose_store_is_cut_in_half_repairs_it_without_help() -> anyhow::Result<()> {
-    let test = "a_peer_whose_store_is_cut_in_half_repairs_it_without_help";
-    let cluster = node_or_skip!(test);
+    let cluster = require!(Cluster::own());
     cluster.install()?;
     let network = ClusterNetwork::start(cluster, "damaged", 3)?;
     let peers = network.peers(3);
@@ -84,17 +81,13 @@ fn a_peer_whose_store_is_cut_in_half_repairs_it_without_help() -> anyhow::Result
 
     network.await_held(&peers, &ids).with_context(|| network.story())?;
     network.await_ready()?;
-    figure(
-        test,
-        &format!("all {} transactions are back after {:.1} s", ids.len(), began.elapsed().as_secs_f64()),
-    )
+    figure(&format!("all {} transactions are back after {:.1} s", ids.len(), began.elapsed().as_secs_f64()))
 }
 
 #[test]
 fn volumes_grow_under_running_peers_and_do_not_shrink() -> anyhow::Result<()> {
-    let test = "volumes_grow_under_running_peers_and_do_not_shrink";
     // An external cluster's storage class may not support expansion, or be too slow for a test.
-    let cluster = node_or_skip!(test);
+    let cluster = require!(Cluster::own());
     cluster.install()?;
     let network = ClusterNetwork::new(cluster, "grown")?;
     network.apply(&json!({"replicas": 2, "storage": {"size": "64Mi"}}))?;
@@ -110,7 +103,7 @@ fn volumes_grow_under_running_peers_and_do_not_shrink() -> anyhow::Result<()> {
         claims.values().all(|claim| claim.requested == "128Mi" && claim.capacity == "128Mi")
     })?;
     network.await_ready()?;
-    figure(test, &format!("two volumes of 64Mi have 128Mi after {:.1} s", began.elapsed().as_secs_f64()))?;
+    figure(&format!("two volumes of 64Mi have 128Mi after {:.1} s", began.elapsed().as_secs_f64()))?;
     let same = before.iter().all(|(name, claim)| after.get(name).is_some_and(|now| now.uid == claim.uid));
     check(same && after.len() == 2, "a claim was made anew instead of growing")?;
     check(network.pods()? == pods, "growing changed the pods")?;
@@ -132,8 +125,7 @@ fn volumes_grow_under_running_peers_and_do_not_shrink() -> anyhow::Result<()> {
 
 #[test]
 fn volumes_stay_when_peers_and_networks_go() -> anyhow::Result<()> {
-    let test = "volumes_stay_when_peers_and_networks_go";
-    let cluster = cluster_or_skip!(test);
+    let cluster = require!(Cluster::any());
     cluster.install()?;
     let network = ClusterNetwork::start(cluster, "retained", 3)?;
     let before = claims(&network)?;
@@ -160,19 +152,15 @@ fn volumes_stay_when_peers_and_networks_go() -> anyhow::Result<()> {
     network.await_ready()?;
     check(claims(&network)? == before, "the new network did not take the volumes that were there")?;
     network.await_held(&network.peers(3), &ids)?;
-    figure(
-        test,
-        &format!(
-            "deleted and applied again: ready with all it held after {:.1} s",
-            began.elapsed().as_secs_f64()
-        ),
-    )
+    figure(&format!(
+        "deleted and applied again: ready with all it held after {:.1} s",
+        began.elapsed().as_secs_f64()
+    ))
 }
 
 #[test]
 fn volumes_are_deleted_with_peers_and_networks_if_configured() -> anyhow::Result<()> {
-    let test = "volumes_are_deleted_with_peers_and_networks_if_configured";
-    let cluster = cluster_or_skip!(test);
+    let cluster = require!(Cluster::any());
     cluster.install()?;
     let network = ClusterNetwork::new(cluster, "released")?;
     let retain = json!({"onDelete": false, "onScaleDown": false});
@@ -193,12 +181,9 @@ fn volumes_are_deleted_with_peers_and_networks_if_configured() -> anyhow::Result
     let began = Instant::now();
     network.kubectl(&["delete", "spn", "released", "--timeout=120s"])?;
     await_claims(&network, "all volumes have gone", BTreeMap::is_empty)?;
-    figure(
-        test,
-        &format!(
-            "volume gone {:.1} s after scaling down, the others {:.1} s after the network's end",
-            scaled.as_secs_f64(),
-            began.elapsed().as_secs_f64()
-        ),
-    )
+    figure(&format!(
+        "volume gone {:.1} s after scaling down, the others {:.1} s after the network's end",
+        scaled.as_secs_f64(),
+        began.elapsed().as_secs_f64()
+    ))
 }

@@ -1,21 +1,19 @@
 //! Runs the commands and clients of docs/guides/applications.md against real peers.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
-use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use sorcha_e2e::apiserver::built;
+use sorcha_e2e::client::SOON;
+use sorcha_e2e::files::repository;
 use sorcha_e2e::network::Network;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::worker::Worker;
-use sorcha_e2e::{programs, skip, wait};
-
-/// A client's retry backoff is up to 30 s.
-const SOON: Duration = Duration::from_secs(60);
+use sorcha_e2e::{needs, programs, require, skip, wait};
 
 fn guides(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guides").join(name)
+    repository("docs/guides").join(name)
 }
 
 fn is_there(program: &str) -> bool {
@@ -100,22 +98,16 @@ fn early_refusals_reach_clients_as_people_write_them() -> anyhow::Result<()> {
         }
     }
     if !missing.is_empty() {
-        skip!(
-            "early_refusals_reach_clients_as_people_write_them",
-            format!("missing: {}", missing.join(", "))
-        );
+        skip!(format!("missing: {}", missing.join(", ")));
     }
     Ok(())
 }
 
 #[test]
 fn the_client_in_shell_takes_registers_of_any_name() -> anyhow::Result<()> {
-    let test = "the_client_in_shell_takes_registers_of_any_name";
-    if !is_there("jq") || !is_there("curl") {
-        skip!(test, "curl or jq is missing");
-    }
-    let alice = Solo::prepare("alice")?;
-    let _running = alice.start()?;
+    require!(needs::program("jq"));
+    require!(needs::program("curl"));
+    let alice = Solo::launch("alice")?;
     let long = "ü".repeat(64);
     for (at, register) in ["orders", "Orders", "my orders", "a+b", "a&b=c", "café", "100%", long.as_str()]
         .into_iter()
@@ -146,10 +138,8 @@ fn the_client_in_shell_takes_registers_of_any_name() -> anyhow::Result<()> {
 
 #[test]
 fn the_client_in_shell_writes_each_body_once() -> anyhow::Result<()> {
-    let test = "the_client_in_shell_writes_each_body_once";
-    if !is_there("jq") || !is_there("curl") {
-        skip!(test, "curl or jq is missing");
-    }
+    require!(needs::program("jq"));
+    require!(needs::program("curl"));
     let network = Network::start("shell", 2)?;
     network.await_linked(2)?;
     let inbox = network.path().join("inbox");
@@ -170,10 +160,8 @@ fn the_client_in_shell_writes_each_body_once() -> anyhow::Result<()> {
 
 #[test]
 fn the_client_in_shell_sends_its_token_and_stops_at_a_gap() -> anyhow::Result<()> {
-    let test = "the_client_in_shell_sends_its_token_and_stops_at_a_gap";
-    if !is_there("jq") || !is_there("curl") {
-        skip!(test, "curl or jq is missing");
-    }
+    require!(needs::program("jq"));
+    require!(needs::program("curl"));
     let alice = Solo::prepare("alice")?;
     let token = alice.path().join("token");
     std::fs::write(&token, "secret\n")?;
@@ -203,11 +191,8 @@ fn the_client_in_shell_sends_its_token_and_stops_at_a_gap() -> anyhow::Result<()
 
 #[test]
 fn the_commands_of_the_guide_work_as_documented() -> anyhow::Result<()> {
-    let test = "the_commands_of_the_guide_work_as_documented";
     let grpcurl = built("grpcurl").filter(|directory| directory.join("grpcurl").is_file());
-    if !is_there("curl") {
-        skip!(test, "curl is missing");
-    }
+    require!(needs::program("curl"));
     let network = Network::start("guide", 1)?;
     let api = network.endpoint("-0")?.api;
     let mut path = grpcurl.clone().unwrap_or_default().into_os_string();
@@ -233,7 +218,7 @@ fn the_commands_of_the_guide_work_as_documented() -> anyhow::Result<()> {
         "{output}"
     );
     if grpcurl.is_none() {
-        skip!(test, "the part with grpcurl: run `cargo xtask assets`");
+        skip!("the part with grpcurl: run `cargo xtask assets`");
     }
     ensure!(ran == 5 && output.contains("YSBzZWNvbmQgb3JkZXI="), "{output}");
     Ok(())

@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use serde_json::Value;
 use sorcha_e2e::cluster::clone;
-use sorcha_e2e::figure;
 use sorcha_e2e::programs::{self, ProgramOutput};
-use sorcha_e2e::{image, skip, wait};
+use sorcha_e2e::{figure, require};
+use sorcha_e2e::{image, wait};
 
 /// Number of peers in the Compose file.
 const PEERS: usize = 10;
@@ -42,7 +42,6 @@ impl Project {
         programs::run(&mut self.command(args))?.ok()
     }
 
-    /// Starts everything.
     fn up(&mut self) -> anyhow::Result<()> {
         self.run(&["up", "-d"])?;
         let id = |number| Ok(self.run(&["ps", "-q", &format!("peer-{number}")])?.text().trim().to_owned());
@@ -88,14 +87,8 @@ fn compose() -> Result<Vec<&'static str>, &'static str> {
 
 #[test]
 fn ten_peers_under_compose_link_and_pass_a_transaction_on() -> anyhow::Result<()> {
-    let test = "ten_peers_under_compose_link_and_pass_a_transaction_on";
-    let compose = match compose() {
-        Ok(compose) => compose,
-        Err(reason) => skip!(test, reason),
-    };
-    let Some(archive) = image::archive("sorcha-peer", "docker") else {
-        skip!(test, image::MISSING);
-    };
+    let compose = require!(compose());
+    let archive = require!(image::archive("sorcha-peer", "docker").ok_or(image::MISSING));
     let mut load = Command::new("docker");
     programs::run(load.arg("load").arg("-i").arg(archive))?.ok()?;
     let name = format!("sorcha-{}", std::process::id());
@@ -109,7 +102,7 @@ fn ten_peers_under_compose_link_and_pass_a_transaction_on() -> anyhow::Result<()
         all.then_some(())
     });
     linked.with_context(|| project.run(&["logs", "--tail", "5"]).map_or_default(|output| output.text()))?;
-    figure(test, &format!("ten peers linked {:.1} s after `up`", began.elapsed().as_secs_f64()))?;
+    figure(&format!("ten peers linked {:.1} s after `up`", began.elapsed().as_secs_f64()))?;
 
     let receipt = project.peer(0, &["submit", "--text", "through ten containers", "-o", "json"])?.json()?;
     let id = receipt["id"].as_str().context("submit prints an id")?;

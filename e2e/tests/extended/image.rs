@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
-use sorcha_e2e::figure;
 use sorcha_e2e::process::{Log, Process};
 use sorcha_e2e::programs::{self, ProgramOutput};
-use sorcha_e2e::{image, ports, skip};
+use sorcha_e2e::{figure, require};
+use sorcha_e2e::{image, ports};
 
 /// User and group that the images name.
 const NOBODY: u32 = 65_532;
@@ -93,16 +93,6 @@ impl Root {
     }
 }
 
-/// Unpacks a program's image, or skips the test.
-macro_rules! root_or_skip {
-    ($test:expr, $program:expr) => {
-        match Root::unpack($program)? {
-            Ok(root) => root,
-            Err(reason) => skip!($test, reason),
-        }
-    };
-}
-
 fn check_content(root: &Root, program: &str, own: &[(&str, u32, u32)]) -> anyhow::Result<()> {
     let mut wanted = vec![
         ("etc/", 0, 0o755),
@@ -128,8 +118,7 @@ fn check_content(root: &Root, program: &str, own: &[(&str, u32, u32)]) -> anyhow
 
 #[test]
 fn the_image_of_the_operator_holds_nothing_else_and_runs_as_nobody() -> anyhow::Result<()> {
-    let test = "the_image_of_the_operator_holds_nothing_else_and_runs_as_nobody";
-    let root = root_or_skip!(test, "sorcha-operator");
+    let root = require!(Root::unpack("sorcha-operator")?);
     check_content(&root, "sorcha-operator", &[])?;
     let definition = root.run(&["crd"])?.ok()?.text();
     ensure!(definition.contains("kind: CustomResourceDefinition"), "it prints no definition");
@@ -141,8 +130,7 @@ fn the_image_of_the_operator_holds_nothing_else_and_runs_as_nobody() -> anyhow::
 
 #[test]
 fn the_image_of_the_peer_holds_nothing_else_and_a_peer_runs_in_it_as_nobody() -> anyhow::Result<()> {
-    let test = "the_image_of_the_peer_holds_nothing_else_and_a_peer_runs_in_it_as_nobody";
-    let root = root_or_skip!(test, "sorcha-peer");
+    let root = require!(Root::unpack("sorcha-peer")?);
     let own = [("var/", 0, 0o755), ("var/lib/", 0, 0o755), ("var/lib/sorcha/", NOBODY, 0o750)];
     check_content(&root, "sorcha-peer", &own)?;
 
@@ -164,7 +152,7 @@ fn the_image_of_the_peer_holds_nothing_else_and_a_peer_runs_in_it_as_nobody() ->
         let output = root.run(&["--api", &api, "status", "-o", "json"]).ok()?;
         output.ok().ok()?.json().ok()
     })?;
-    figure(test, &format!("answers {:.2} s after its start", began.elapsed().as_secs_f64()))?;
+    figure(&format!("answers {:.2} s after its start", began.elapsed().as_secs_f64()))?;
     let owner = std::fs::metadata(format!("/proc/{}", process.pid()))?.uid();
     ensure!(owner == NOBODY, "the peer runs as user {owner}");
     let kept = std::fs::metadata(root.path().join("var/lib/sorcha/state"))?.uid();

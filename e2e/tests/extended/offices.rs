@@ -9,7 +9,7 @@ use sorcha_e2e::lab::{self, Lab, Ports};
 use sorcha_e2e::office::{Office, SOON, await_everywhere, await_mesh};
 use sorcha_e2e::peer_program::PeerProgram;
 use sorcha_e2e::supervisor::{Supervisor, SupervisorFiles};
-use sorcha_e2e::{figure, plain, programs, skip, wait};
+use sorcha_e2e::{figure, lab_or_skip, plain, programs, require, wait};
 use sorcha_stopwatch::Stopwatch;
 
 /// A first office, and four others that join it.
@@ -44,9 +44,7 @@ fn five_offices(lab: &Lab, behind_nat: usize) -> anyhow::Result<Vec<Office>> {
 
 #[test]
 fn five_offices_are_one_network_with_two_or_all_behind_nats() -> anyhow::Result<()> {
-    if let Some(reason) = lab::lacks(&[]) {
-        skip!("offices::five", reason);
-    }
+    require!(lab::check_needs(&[]));
     for behind_nat in [2, 5] {
         let lab = Lab::new()?;
         let began = Instant::now();
@@ -68,7 +66,7 @@ fn five_offices_are_one_network_with_two_or_all_behind_nats() -> anyhow::Result<
             listed["warning"].as_str().is_some_and(|warning| warning.contains("only office")),
             "{listed}"
         );
-        figure("offices::five", &format!("{behind_nat} of 5 behind NATs: one network after {took:.1?}"))?;
+        figure(&format!("{behind_nat} of 5 behind NATs: one network after {took:.1?}"))?;
     }
     Ok(())
 }
@@ -76,10 +74,7 @@ fn five_offices_are_one_network_with_two_or_all_behind_nats() -> anyhow::Result<
 #[test]
 fn a_member_whose_line_is_cut_is_soon_shown_as_away_also_by_members_without_a_link_to_it()
 -> anyhow::Result<()> {
-    if let Some(reason) = lab::lacks(&[]) {
-        skip!("offices::away", reason);
-    }
-    let lab = Lab::new()?;
+    let lab = lab_or_skip!();
     let homes = [lab.public.gateway(Ports::Random)?, lab.public.gateway(Ports::Random)?];
     let office = Office::start("office", lab.public.host()?, &["init", "acme", "--name", "office"])?;
     let berlin = office.admit("berlin", homes[0].lan.host()?)?;
@@ -114,15 +109,12 @@ fn a_member_whose_line_is_cut_is_soon_shown_as_away_also_by_members_without_a_li
     await_everywhere(&[&office, &berlin], "meanwhile")?;
     let away = berlin.member("paris").context("it is listed")?;
     ensure!(away["state"] == "away" && away["behind"] == 2, "{away}");
-    figure("offices::away", &format!("shown everywhere after {took:.1?}"))
+    figure(&format!("shown everywhere after {took:.1?}"))
 }
 
 #[test]
 fn an_invitation_admits_one_machine() -> anyhow::Result<()> {
-    if let Some(reason) = lab::lacks(&[]) {
-        skip!("offices::invitation", reason);
-    }
-    let lab = Lab::new()?;
+    let lab = lab_or_skip!();
     let office = Office::start("office", lab.public.host()?, &["init", "acme", "--name", "office"])?;
     let invitation = office.manage(&["invite", "berlin"])?.ok()?.text();
     let berlin = Office::start("berlin", lab.public.host()?, &["join", invitation.trim()])?;
@@ -155,10 +147,7 @@ fn an_invitation_admits_one_machine() -> anyhow::Result<()> {
 
 #[test]
 fn a_stolen_laptop_is_out_within_seconds() -> anyhow::Result<()> {
-    if let Some(reason) = lab::lacks(&[]) {
-        skip!("offices::laptop", reason);
-    }
-    let lab = Lab::new()?;
+    let lab = lab_or_skip!();
     let office = Office::start("office", lab.public.host()?, &["init", "acme", "--name", "office"])?;
     let berlin = office.admit("berlin", lab.public.host()?)?;
     let mut laptop = office.admit("laptop", lab.public.host()?)?;
@@ -176,15 +165,12 @@ fn a_stolen_laptop_is_out_within_seconds() -> anyhow::Result<()> {
     laptop.restart()?;
     await_everywhere(&[&office, &berlin], "without it")?;
     ensure!(laptop.links() == 0);
-    figure("offices::laptop", &format!("out everywhere after {took:.1?}"))
+    figure(&format!("out everywhere after {took:.1?}"))
 }
 
 #[test]
 fn a_stolen_and_a_lost_issuer_are_replaced_by_one_command_each() -> anyhow::Result<()> {
-    if let Some(reason) = lab::lacks(&[]) {
-        skip!("offices::issuer", reason);
-    }
-    let lab = Lab::new()?;
+    let lab = lab_or_skip!();
     let mut office = Office::start("office", lab.public.host()?, &["init", "acme", "--name", "office"])?;
     let code = office.recovery_code()?;
     let paris = office.admit("paris", lab.public.host()?)?;
@@ -216,7 +202,7 @@ fn a_stolen_and_a_lost_issuer_are_replaced_by_one_command_each() -> anyhow::Resu
     berlin.manage(&["promote", "--code-file", &typed])?.ok()?;
     let office = berlin.admit("office", lab.public.host()?)?;
     await_everywhere(&[&office, &berlin], "with a new disk")?;
-    figure("offices::issuer", &format!("a stolen issuer is out after {stolen:.1?}"))
+    figure(&format!("a stolen issuer is out after {stolen:.1?}"))
 }
 
 /// Days from one look at the network to the next: fewer than from a renewal to the end of a certificate.
@@ -226,9 +212,7 @@ const DAYS: i64 = 120;
 
 #[test]
 fn a_network_needs_no_person_while_its_offices_come_and_go_for_months() -> anyhow::Result<()> {
-    if let Some(reason) = lab::lacks(&[]) {
-        skip!("offices::months", reason);
-    }
+    require!(lab::check_needs(&[]));
     let days = std::env::var("SORCHA_DAYS").map_or(Ok(DAYS), |days| days.parse())?;
     let lab = Lab::new()?;
     let folder = tempfile::tempdir()?;
@@ -268,15 +252,12 @@ fn a_network_needs_no_person_while_its_offices_come_and_go_for_months() -> anyho
             })?;
         }
     }
-    figure("offices::months", &format!("{days} days in {:.0?}", began.elapsed()))
+    figure(&format!("{days} days in {:.0?}", began.elapsed()))
 }
 
 #[test]
 fn a_network_can_move_to_an_operator() -> anyhow::Result<()> {
-    if let Some(reason) = lab::lacks(&[]) {
-        skip!("offices::operator", reason);
-    }
-    let lab = Lab::new()?;
+    let lab = lab_or_skip!();
     let office = Office::start("office", lab.public.host()?, &["init", "acme", "--name", "office"])?;
     office.cli(&["submit", "--text", "from before"])?.ok()?;
     // The operator goes on with the office's authority.

@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use sorcha_e2e::lab::{self, Lab};
 use sorcha_e2e::peer::Solo;
-use sorcha_e2e::{programs, skip};
+use sorcha_e2e::{lab_or_skip, programs};
 use sorcha_stopwatch::Stopwatch;
 
 /// Time limit to accept a transaction, and to stop. Well below the 5 s timeout of one query to an
@@ -43,10 +42,7 @@ fn all_variables(solo: &Solo) -> anyhow::Result<Vec<(String, String)>> {
 
 #[test]
 fn without_network_names_and_certificate_and_with_every_variable_quoted_it_accepts() -> anyhow::Result<()> {
-    if let Some(reason) = lab::lacks(&[]) {
-        skip!("restarts", reason);
-    }
-    let lab = Lab::new()?;
+    let lab = lab_or_skip!();
     let machine = lab.public.host()?;
     machine.script(
         "ip link del wan

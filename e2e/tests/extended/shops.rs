@@ -10,20 +10,14 @@ use sorcha_e2e::shops::{
     Nat, OPEN_REGISTER, PRIVATE_REGISTER, Setup, ShopNetwork, await_connected, await_path,
     check_no_penalties, create_private_register, deliver_order, find_peer, list_peers,
 };
-use sorcha_e2e::{lab, skip, wait};
+use sorcha_e2e::{lab, require, wait};
 
 /// How long a test waits for something that must not happen. Guess: longer than peers take to try a link.
 const OBSERVATION: Duration = Duration::from_secs(5);
 
 /// Runs a scenario on lines with this delay, or skips the test.
-fn run(
-    test: &str,
-    delay_ms: u64,
-    scenario: impl FnOnce(&mut ShopNetwork) -> anyhow::Result<()>,
-) -> anyhow::Result<()> {
-    if let Some(reason) = lab::lacks(&[]) {
-        skip!(test, reason);
-    }
+fn run(delay_ms: u64, scenario: impl FnOnce(&mut ShopNetwork) -> anyhow::Result<()>) -> anyhow::Result<()> {
+    require!(lab::check_needs(&[]));
     ShopNetwork::run(&Setup::default().with_delay_ms(delay_ms), scenario)
 }
 
@@ -34,7 +28,7 @@ fn exchange_orders(tills: &[Office], register: &str) -> anyhow::Result<()> {
 
 #[test]
 fn two_tills_go_on_without_their_line_and_find_each_other_at_new_addresses() -> anyhow::Result<()> {
-    run("shops::tills", 0, |network| {
+    run(0, |network| {
         network.add_shop(Nat::Dropping, &["till-1", "till-2"])?;
         let router = &network.routers[0];
         let tills = &mut network.tills;
@@ -59,7 +53,7 @@ fn two_tills_go_on_without_their_line_and_find_each_other_at_new_addresses() -> 
 
 #[test]
 fn without_multicast_tills_meet_through_the_office_and_remember_each_other() -> anyhow::Result<()> {
-    run("shops::unicast", 0, |network| {
+    run(0, |network| {
         let router = Nat::Random.install_for_shop(network.add_public_host()?)?;
         router.lan.block_multicast()?;
         network.add_till("till-1", router.lan.host()?)?;
@@ -120,17 +114,17 @@ fn meet_wrong_machines(network: &mut ShopNetwork, are_members: bool) -> anyhow::
 
 #[test]
 fn a_stranger_at_a_members_local_address_causes_no_ban_and_no_warning() -> anyhow::Result<()> {
-    run("shops::stranger", 0, |network| meet_wrong_machines(network, false))
+    run(0, |network| meet_wrong_machines(network, false))
 }
 
 #[test]
 fn another_member_at_a_members_local_address_causes_no_ban_and_no_warning() -> anyhow::Result<()> {
-    run("shops::other_member", 0, |network| meet_wrong_machines(network, true))
+    run(0, |network| meet_wrong_machines(network, true))
 }
 
 #[test]
 fn shops_link_through_their_nats_and_go_on_without_the_office() -> anyhow::Result<()> {
-    run("shops::outage", 0, |network| {
+    run(0, |network| {
         for name in ["paris", "rome", "oslo", "berlin", "madrid", "vienna"] {
             network.add_shop(Nat::Dropping, &[name])?;
         }
@@ -142,7 +136,7 @@ fn shops_link_through_their_nats_and_go_on_without_the_office() -> anyhow::Resul
 
 #[test]
 fn a_private_register_needs_no_relay_behind_two_nats_in_a_row_on_long_lines() -> anyhow::Result<()> {
-    run("shops::two_nats", 100, |network| {
+    run(100, |network| {
         network.add_shop_behind_two_nats(Nat::Dropping, &["paris"])?;
         network.add_shop_behind_two_nats(Nat::Dropping, &["rome"])?;
         let tills = &network.tills;
@@ -156,7 +150,7 @@ fn a_private_register_needs_no_relay_behind_two_nats_in_a_row_on_long_lines() ->
 
 #[test]
 fn the_next_till_confirms_one_copy_but_only_another_shop_confirms_a_site() -> anyhow::Result<()> {
-    run("shops::sites", 0, |network| {
+    run(0, |network| {
         let usual = network.setup.clone();
         network.setup = usual.with_setting("SORCHA_SITE", "paris");
         network.add_shop(Nat::Dropping, &["till-1", "till-2"])?;
@@ -185,7 +179,7 @@ fn the_next_till_confirms_one_copy_but_only_another_shop_confirms_a_site() -> an
 fn an_idle_link_outlasts_the_timeout_of_its_nats() -> anyhow::Result<()> {
     /// Longer than the nine heartbeat intervals between two pings on a quiet link.
     const NAT_TIMEOUT: Duration = Duration::from_secs(12);
-    run("shops::idle", 20, |network| {
+    run(20, |network| {
         network.setup = network.setup.with_setting("SORCHA_DISCOVERY_HEARTBEAT_INTERVAL", "1s");
         network.add_shop(Nat::Dropping, &["paris"])?;
         network.add_shop(Nat::Dropping, &["rome"])?;
@@ -200,7 +194,7 @@ fn an_idle_link_outlasts_the_timeout_of_its_nats() -> anyhow::Result<()> {
 
 #[test]
 fn behind_random_ports_the_relay_stays_and_peers_says_what_to_do() -> anyhow::Result<()> {
-    run("shops::random", 0, |network| {
+    run(0, |network| {
         network.add_shop(Nat::Random, &["paris"])?;
         network.add_shop(Nat::Random, &["rome"])?;
         let paris = &network.tills[0];
@@ -224,7 +218,7 @@ fn behind_random_ports_the_relay_stays_and_peers_says_what_to_do() -> anyhow::Re
 fn nats_that_reset_early_syns_get_few_of_them_and_orders_still_arrive() -> anyhow::Result<()> {
     /// The most that one attempt sends.
     const SYNS_MAX: u64 = 9;
-    run("shops::resets", 0, |network| {
+    run(0, |network| {
         network.add_shop(Nat::Resetting, &["paris"])?;
         network.add_shop(Nat::Resetting, &["rome"])?;
         let tills = &network.tills;
@@ -240,7 +234,7 @@ fn nats_that_reset_early_syns_get_few_of_them_and_orders_still_arrive() -> anyho
 
 #[test]
 fn settings_turn_off_local_links_and_links_through_nats() -> anyhow::Result<()> {
-    run("shops::settings", 0, |network| {
+    run(0, |network| {
         let usual = network.setup.clone();
         network.setup = usual
             .with_setting("SORCHA_DISCOVERY_LAN", "false")

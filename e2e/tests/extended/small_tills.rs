@@ -14,7 +14,7 @@ use sorcha_e2e::plain::{Answer, Connection};
 use sorcha_e2e::random::noise;
 use sorcha_e2e::shops::{Nat, Setup, ShopNetwork, await_path};
 use sorcha_e2e::small_disk::SmallDisk;
-use sorcha_e2e::{programs, skip, wait};
+use sorcha_e2e::{programs, require, wait};
 
 const SHOPS: [&str; 3] = ["berlin", "paris", "rome"];
 const TILLS_PER_SHOP: usize = 2;
@@ -177,11 +177,8 @@ fn trade_through_mishaps(network: &mut ShopNetwork, clock: &Clock) -> anyhow::Re
 
 #[test]
 fn three_shops_sell_ten_times_a_disk_and_the_office_has_every_sale() -> anyhow::Result<()> {
-    if let Some(reason) = lab::lacks(&[]) {
-        skip!("shops::small_tills", reason);
-    }
-    let folder = tempfile::tempdir()?;
-    let clock = Clock::make(folder.path())?;
+    require!(lab::check_needs(&[]));
+    let clock = Clock::new()?;
     let mut setup = Setup::default();
     setup.environment.extend(clock.variables());
     ShopNetwork::run(&setup, |network| {

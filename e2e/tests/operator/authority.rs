@@ -16,11 +16,10 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use sorcha_e2e::node::address_of;
 use sorcha_e2e::operator::Operator;
-use sorcha_e2e::{plain, wait};
+use sorcha_e2e::{figure, plain, wait};
 
 use crate::enrolment::{files, read, rotate};
 use crate::peers::{await_all_held, cli, names, network, status};
-use crate::quiet::print_figure;
 use sorcha_e2e::space::{SOON, Space, on_newest_server};
 
 /// Timeout for a whole rotation, including three operator kills that each wait out the 15 s Lease.
@@ -208,9 +207,9 @@ fn at_rest(space: &Space<'_>, pods: &[String]) -> anyhow::Result<Load> {
 fn not_much_slower(before: &Load, meanwhile: &Load) -> anyhow::Result<()> {
     let before = before.figures();
     let meanwhile = meanwhile.figures();
-    print_figure(&format!(
+    figure(&format!(
         "until two others hold it, median and p99.9: {before:.1?} before, {meanwhile:.1?} meanwhile"
-    ));
+    ))?;
     let times = meanwhile.1.as_secs_f64() / before.1.as_secs_f64();
     ensure!(!is_measured() || times <= SLOWER_MAX, "p99.9 is {times:.1} times what it was before");
     Ok(())
@@ -257,12 +256,12 @@ fn peers_stay_linked_while_their_root_changes() -> anyhow::Result<()> {
         let ids = [&before, &load].map(|load| load.ids.lock().expect("not poisoned").clone()).concat();
         await_all_held(space, "a-peers-3", &ids)?;
         let quarantined: Value = cli(space, "a-peers-3", &["quarantine", "-o", "json"])?.ok()?.json()?;
-        print_figure(&format!(
+        figure(&format!(
             "a root changed in {:.0} s in use, 3 operators killed: {} transactions, 0 refused, never fewer than 2 links; a newcomer \
              holds all of both roots ({quarantined})",
             took.as_secs_f32(),
             ids.len(),
-        ));
+        ))?;
         not_much_slower(&before, &load)
     })
 }

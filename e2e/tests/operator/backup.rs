@@ -11,7 +11,7 @@ use sorcha_e2e::node::address_of;
 use sorcha_e2e::s3::{S3Server, find_seaweedfs};
 use sorcha_e2e::space::{SOON, Space, condition_message, on_newest_server, on_two_servers};
 use sorcha_e2e::worker::Worker;
-use sorcha_e2e::{kubelet, programs, skip, wait};
+use sorcha_e2e::{kubelet, programs, require, wait};
 
 use crate::peers::{await_all_held, cli, names, network, submit};
 use crate::plugin;
@@ -179,9 +179,7 @@ fn back_up(space: &Space<'_>, spec: &Value, server: &S3Server) -> anyhow::Result
 
 #[test]
 fn a_network_under_a_new_authority_restores_once_its_old_root_is_confirmed() -> anyhow::Result<()> {
-    if let Err(reason) = find_seaweedfs() {
-        skip!("a_network_under_a_new_authority_restores_once_its_old_root_is_confirmed", reason);
-    }
+    require!(find_seaweedfs());
     on_two_servers("peers_restore", |old, new| {
         let server = S3Server::start()?;
         server.create_bucket("backups")?;

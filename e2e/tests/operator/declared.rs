@@ -11,7 +11,7 @@ use sorcha_e2e::space::{
     SOON, Space, World, assets, condition_message, create_namespace, define, lines, on_every_server,
     on_newest_server,
 };
-use sorcha_e2e::{skip, wait};
+use sorcha_e2e::{require, wait};
 
 use crate::applications::{file, plugin};
 
@@ -247,10 +247,7 @@ fn neither_a_restart_nor_a_missing_right_locks_an_application_out() -> anyhow::R
 
 #[test]
 fn the_operator_works_without_the_definition_and_notices_when_it_comes() -> anyhow::Result<()> {
-    let assets = match assets() {
-        Ok(assets) => assets,
-        Err(reason) => skip!("the_operator_works_without_the_definition_and_notices_when_it_comes", reason),
-    };
+    let assets = require!(assets());
     // A server of its own, because the test deletes the definition.
     let world = World::start(assets.last().context("there are servers")?)?;
     world.server.kubectl(&["delete", "crd/sorchaapplications.sorcha.org"])?.ok()?;

@@ -9,10 +9,9 @@ use rustix::process::Signal;
 use serde_json::json;
 use sorcha_e2e::audit::Request;
 use sorcha_e2e::operator::Operator;
-use sorcha_e2e::wait;
+use sorcha_e2e::{figure, wait};
 use sorcha_stopwatch::Stopwatch;
 
-use crate::quiet::print_figure;
 use sorcha_e2e::space::{SOON, Space, lines, on_newest_server};
 
 /// Maximum time for the standby to take over from a dead leader. The Lease lasts 15 s.
@@ -74,7 +73,7 @@ fn of_two_operators_one_writes_and_the_other_takes_over() -> anyhow::Result<()> 
         let killed = Stopwatch::start();
         work(space, "warn").with_context(|| second.operator.log_tail())?;
         let took = killed.elapsed();
-        print_figure(&format!("takeover after a kill: {:.1} s with a Lease of 15 s", took.as_secs_f32()));
+        figure(&format!("takeover after a kill: {:.1} s with a Lease of 15 s", took.as_secs_f32()))?;
         anyhow::ensure!(killed.elapsed_without_load() <= TAKEOVER_MAX, "it took {took:?}");
 
         // An operator that shuts down gracefully releases the Lease.
@@ -85,7 +84,7 @@ fn of_two_operators_one_writes_and_the_other_takes_over() -> anyhow::Result<()> 
         second.operator.stop()?;
         let stopped = Instant::now();
         work(space, "info").with_context(|| third.operator.log_tail())?;
-        print_figure(&format!("takeover after an orderly end: {:.1} s", stopped.elapsed().as_secs_f32()));
+        figure(&format!("takeover after an orderly end: {:.1} s", stopped.elapsed().as_secs_f32()))?;
         Ok(())
     })
 }

@@ -18,10 +18,9 @@ use serde_json::{Value, json};
 use sorcha_e2e::enrolment::{Answer, Ask, Proof, good_request, send, send_burst, signing_request};
 use sorcha_e2e::operator::Operator;
 use sorcha_e2e::process::kill;
-use sorcha_e2e::{programs, wait};
+use sorcha_e2e::{figure, programs, wait};
 
 use crate::peers::{await_all_held, cli, names, network, status};
-use crate::quiet::print_figure;
 use sorcha_e2e::space::{ACCOUNT, SOON, Space, on_every_server, on_newest_server, operator_from};
 
 const INVALID: u8 = 3;
@@ -200,7 +199,7 @@ fn a_pod_gets_the_certificate_of_its_peer_and_no_other() -> anyhow::Result<()> {
         all.was_allowed()?;
         let metrics = operator.ask("/metrics").context("it answers")?.1;
         ensure!(metrics.contains(r#"sorcha_operator_enrolments_total{result="issued"}"#), "{metrics}");
-        print_figure(&format!("{refused} wrong requests of pods refused, each for its reason"));
+        figure(&format!("{refused} wrong requests of pods refused, each for its reason"))?;
         Ok(())
     })
 }
@@ -420,7 +419,7 @@ fn a_certificate_renews_itself_for_a_while_after_its_end() -> anyhow::Result<()>
             DENIED,
             "former root",
         )?;
-        print_figure(&format!("{refused} wrong renewals refused, each for its reason"));
+        figure(&format!("{refused} wrong renewals refused, each for its reason"))?;
         Ok(())
     })
 }
@@ -498,10 +497,10 @@ fn peers_make_their_own_keys_and_follow_another_root() -> anyhow::Result<()> {
             pods.iter().all(is_through).then_some(())
         })?;
         ensure!(read(&files(space, "a-peers-0").join("state/tls/tls.crt")) != before);
-        print_figure(&format!(
+        figure(&format!(
             "a root changed in {:.0} s among peers with keys of their own",
             began.elapsed().as_secs_f32()
-        ));
+        ))?;
 
         // Without an operator, a peer restarts with its stored certificate.
         drop(operator);

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use sorcha_e2e::definitions::await_established;
 use sorcha_e2e::node::{WITH_PEERS, address_of};
 use sorcha_e2e::ports::free_ports;
-use sorcha_e2e::{apiserver, lab, plain, skip, wait};
+use sorcha_e2e::{apiserver, lab, plain, require, skip, wait};
 
 use crate::rights::install;
 use sorcha_e2e::space::{SOON, Space, World, assets, on_newest_server};
@@ -43,10 +43,7 @@ fn await_routes(space: &Space<'_>, count: usize) -> anyhow::Result<()> {
 
 #[test]
 fn routes_follow_the_peers_and_the_status_follows_the_gateway() -> anyhow::Result<()> {
-    let assets = match assets() {
-        Ok(assets) => assets,
-        Err(reason) => skip!("routes_follow_the_peers_and_the_status_follows_the_gateway", reason),
-    };
+    let assets = require!(assets());
     // A server of its own, because the test adds a definition.
     let world = World::start(assets.last().context("there are servers")?)?;
     let space = Space::create(&world, &format!("{WITH_PEERS}gateway"))?;
@@ -132,14 +129,10 @@ impl Drop for Traefik {
 /// No traffic passes: Kubernetes refuses the loopback addresses of the simulated pods as endpoints.
 #[test]
 fn traefik_accepts_the_routes_once_its_listener_admits_them() -> anyhow::Result<()> {
-    let test = "traefik_accepts_the_routes_once_its_listener_admits_them";
-    let (assets, traefik) = match (assets(), lab::find_traefik()) {
-        (Ok(assets), Ok(traefik)) => (assets, traefik),
-        (Err(reason), _) => skip!(test, reason),
-        (_, Err(reason)) => skip!(test, reason),
-    };
+    let assets = require!(assets());
+    let traefik = require!(lab::find_traefik());
     let Some(definitions) = apiserver::built("gateway-api").filter(|it| it.is_dir()) else {
-        skip!(test, "the definitions of Gateway API are missing (`cargo xtask test --install=kubernetes`)");
+        skip!("the definitions of Gateway API are missing (`cargo xtask test --install=kubernetes`)");
     };
     let world = World::start(assets.last().context("there are servers")?)?;
     world.server.kubectl(&["apply", "--server-side", "--filename", &definitions.to_string_lossy()])?.ok()?;

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use jiff::Timestamp;
 use serde_json::json;
+use sorcha_e2e::figure;
 use sorcha_e2e::proxy::{Fault, Meets, Outage, Rule};
 
-use crate::quiet::print_figure;
 use sorcha_e2e::space::{Space, condition_message, on_newest_server, operator_from};
 
 /// Maximum requests in one second during faults. Allows for startup (a list and a watch for each kind, twice)
@@ -66,10 +66,10 @@ fn a_network_comes_up_through_every_fault() -> anyhow::Result<()> {
             let ready = space.await_ready(name).or_else(|_| space.await_ready(name));
             ready.with_context(|| format!("through {name}\n{}", operator.log_tail()))?;
             let (total, peak) = proxy.counts().since(second);
-            print_figure(&format!(
+            figure(&format!(
                 "{name}: ready after {:.1} s, {total} requests, {peak} in the busiest second",
                 begin.elapsed().as_secs_f32()
-            ));
+            ))?;
             anyhow::ensure!(peak <= PEAK_MAX, "{name}: {peak} requests in one second");
         }
         proxy.faults(&[]);
@@ -141,10 +141,10 @@ fn an_outage_is_made_good_afterwards() -> anyhow::Result<()> {
             anyhow::ensure!(operator.ended().is_none(), "it ended: {}", operator.log_tail());
             let (total, peak) = proxy.counts().since(second);
             let mean = f64::from(total) / outage().as_secs_f64();
-            print_figure(&format!(
+            figure(&format!(
                 "{kind:?} for {:?}: {total} requests, {mean:.1} a second, {peak} in the busiest",
                 outage()
-            ));
+            ))?;
             anyhow::ensure!(mean <= OUTAGE_MEAN_MAX, "{mean:.1} requests a second while nothing is answered");
             let ended = Instant::now();
             proxy.outage(None);
@@ -152,15 +152,12 @@ fn an_outage_is_made_good_afterwards() -> anyhow::Result<()> {
             space.await_held("configmaps", "a-trust", |held| {
                 held["data"]["ca.crt"].as_str().is_some_and(|text| text.contains("BEGIN"))
             })?;
-            print_figure(&format!(
-                "{kind:?}: made good {:.1} s after its end",
-                ended.elapsed().as_secs_f32()
-            ));
+            figure(&format!("{kind:?}: made good {:.1} s after its end", ended.elapsed().as_secs_f32()))?;
             let since = Timestamp::now();
             space.await_rest()?;
             space.stays_quiet(Duration::from_secs(3))?;
             let requests = space.world.audit.since(&space.user(), since).len();
-            print_figure(&format!("{kind:?}: {requests} requests until it rested"));
+            figure(&format!("{kind:?}: {requests} requests until it rested"))?;
         }
         drop(operator);
         Ok(())

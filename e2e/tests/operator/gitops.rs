@@ -5,22 +5,24 @@ use std::process::Command;
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 use sorcha_e2e::space::{SOON, on_every_server};
-use sorcha_e2e::{apiserver, helm, programs, skip, wait};
+use sorcha_e2e::{apiserver, helm, programs, require, wait};
 
 const WAITING: &str = "InProgress Progressing";
 const READY: &str = "Current Healthy";
 const FAILED: &str = "Failed Degraded";
 
+fn find_kstatus() -> Result<std::path::PathBuf, &'static str> {
+    let program = apiserver::built("gitops-health/gitops-health").filter(|program| program.is_file());
+    program.ok_or("no kstatus here: run `cargo xtask assets`")
+}
+
 #[test]
 fn flux_and_argo_cd_wait_until_a_network_is_ready_or_stalled() -> anyhow::Result<()> {
-    let test = "flux_and_argo_cd_wait_until_a_network_is_ready_or_stalled";
-    let Some(program) = apiserver::built("gitops-health/gitops-health").filter(|it| it.is_file()) else {
-        skip!(test, "no kstatus here: run `cargo xtask assets`");
-    };
+    let program = require!(find_kstatus());
     let patch = helm::documents(&std::fs::read_to_string(helm::chart().join("files/argocd-health.yaml"))?)?;
     let script = &patch[0]["data"]["resource.customizations.health.sorcha.org_SorchaPeerNetwork"];
     let script = script.as_str().context("the patch has a script")?;
-    on_every_server(test, |space| {
+    on_every_server("flux_and_argo_cd_wait_until_a_network_is_ready_or_stalled", |space| {
         let health = |name: &str| -> anyhow::Result<String> {
             let network = space.held("sorchapeernetworks", name)?.to_string();
             Ok(programs::run(Command::new(&program).arg(network).arg(script))?.ok()?.text().trim().to_owned())
@@ -51,12 +53,7 @@ fn flux_and_argo_cd_wait_until_a_network_is_ready_or_stalled() -> anyhow::Result
 
 #[test]
 fn flux_and_argo_cd_wait_until_an_application_is_ready() -> anyhow::Result<()> {
-    let Some(program) = apiserver::built("gitops-health/gitops-health").filter(|it| it.is_file()) else {
-        skip!(
-            "flux_and_argo_cd_wait_until_an_application_is_ready",
-            "no kstatus here: run `cargo xtask assets`"
-        );
-    };
+    let program = require!(find_kstatus());
     let patch = helm::documents(&std::fs::read_to_string(helm::chart().join("files/argocd-health.yaml"))?)?;
     let script = &patch[0]["data"]["resource.customizations.health.sorcha.org_SorchaApplication"];
     let script = script.as_str().context("the patch has a script")?;

@@ -2,15 +2,15 @@
 //! trust the result.
 
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 use sorcha_e2e::apiserver::built;
-use sorcha_e2e::{programs, wait};
+use sorcha_e2e::process::{Log, Process};
+use sorcha_e2e::{figure, programs, skip, wait};
 
 use crate::peers::{names, status};
-use crate::quiet::print_figure;
 use sorcha_e2e::space::{SOON, Space, on_newest_server};
 
 /// Manifests of a company's CA. It has an RSA key, whose signatures peers cannot verify themselves.
@@ -36,24 +36,12 @@ metadata: {name: company}
 spec: {ca: {secretName: company}}
 ";
 
-struct CertManager(Child);
-
-impl CertManager {
-    fn start(space: &Space<'_>, program: &Path) -> anyhow::Result<Self> {
-        let definitions = program.with_file_name("crds").display().to_string();
-        space.world.server.kubectl(&["apply", "--server-side", "--filename", &definitions])?.ok()?;
-        let log = std::fs::File::create(space.world.server.directory().join("cert-manager.log"))?;
-        let mut command = Command::new(program);
-        command.arg(space.world.server.kubeconfig()).stdout(Stdio::null()).stderr(log);
-        Ok(Self(command.spawn().with_context(|| program.display().to_string())?))
-    }
-}
-
-impl Drop for CertManager {
-    fn drop(&mut self) {
-        drop(self.0.kill());
-        drop(self.0.wait());
-    }
+fn start_cert_manager(space: &Space<'_>, program: &Path) -> anyhow::Result<Process> {
+    let server = &space.world.server;
+    let definitions = program.with_file_name("crds").display().to_string();
+    server.kubectl(&["apply", "--server-side", "--filename", &definitions])?.ok()?;
+    let log = Log::Combined(server.directory().join("cert-manager.log"));
+    Process::spawn(Command::new(program).arg(server.kubeconfig()), &log)
 }
 
 /// The certificate in a Secret, as PEM.
@@ -86,11 +74,10 @@ fn await_linked(space: &Space<'_>) -> anyhow::Result<()> {
 
 #[test]
 fn peers_trust_an_authority_that_an_issuer_has_signed() -> anyhow::Result<()> {
-    let test = "peers_trust_an_authority_that_an_issuer_has_signed";
     let Some(program) = built("cert-manager/cert-manager").filter(|program| program.is_file()) else {
-        sorcha_e2e::skip!(test, "no cert-manager here: run `cargo xtask assets`");
+        skip!("no cert-manager here: run `cargo xtask assets`");
     };
-    on_newest_server(test, |space| {
+    on_newest_server("peers_trust_an_authority_that_an_issuer_has_signed", |space| {
         let operator = space.operator()?;
         let issuer = json!({ "issuer": { "name": "company" } });
         space.network("a", &json!({ "replicas": 3, "image": "sorcha-peer:1", "tls": issuer }))?;
@@ -98,7 +85,7 @@ fn peers_trust_an_authority_that_an_issuer_has_signed() -> anyhow::Result<()> {
         let none = awaited().with_context(|| operator.log_tail())?;
         ensure!(none.contains("install cert-manager"), "{none}");
 
-        let _cert_manager = CertManager::start(space, &program)?;
+        let _cert_manager = start_cert_manager(space, &program)?;
         let at = space.path("sorchapeernetworks", "a");
         wait::until("the missing issuer is told", SOON * 2, || {
             let held: Value = space.world.rest.get(&at).ok()??;
@@ -122,9 +109,9 @@ fn peers_trust_an_authority_that_an_issuer_has_signed() -> anyhow::Result<()> {
         ensure!(first != second, "it is another root");
         space.await_condition("a", "Progressing", "False", Some("Settled"))?;
         await_linked(space)?;
-        print_figure(
+        figure(
             "three peers linked under a root that a company's RSA authority has signed, and under the next",
-        );
+        )?;
         Ok(())
     })
 }

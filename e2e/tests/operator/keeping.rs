@@ -3,7 +3,7 @@
 
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
-use sorcha_e2e::wait;
+use sorcha_e2e::{require, wait};
 
 use sorcha_e2e::space::{SOON, Space, World, assets, define, on_every_server};
 
@@ -75,12 +75,8 @@ fn the_authority_is_deleted_with_the_network_only_while_configured() -> anyhow::
 
 #[test]
 fn a_manifest_that_cannot_be_read_stops_its_own_network_alone() -> anyhow::Result<()> {
-    let test = "a_manifest_that_cannot_be_read_stops_its_own_network_alone";
     // Needs its own server, because it changes the cluster-wide CRD.
-    let assets = match assets() {
-        Ok(assets) => assets,
-        Err(reason) => sorcha_e2e::skip!(test, reason),
-    };
+    let assets = require!(assets());
     let world = World::start(assets.last().context("there are assets")?)?;
     let known = "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties/links/properties/compression/enum/-";
     let later = json!([{ "op": "add", "path": known, "value": "zstd" }]);

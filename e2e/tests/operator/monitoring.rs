@@ -1,47 +1,37 @@
 //! A real Prometheus, if installed, scrapes the operator and a peer.
 
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::Context as _;
 use serde_json::json;
 use sorcha_e2e::node::address_of;
 use sorcha_e2e::peer::Solo;
+use sorcha_e2e::programs::run_with_input;
 use sorcha_e2e::prometheus::{self, Prometheus, dashboard, queries};
-use sorcha_e2e::{plain, skip, wait};
+use sorcha_e2e::{plain, require, wait};
 
 use sorcha_e2e::space::{SOON, on_newest_server};
 
 /// Fails if `promtool check metrics` reports anything.
 fn is_clean(whose: &str, metrics: &str) -> anyhow::Result<()> {
-    let mut promtool = Command::new("promtool")
-        .args(["check", "metrics"])
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()?;
-    std::io::Write::write_all(&mut promtool.stdin.take().context("it is piped")?, metrics.as_bytes())?;
-    let output = promtool.wait_with_output()?;
-    let printed = [output.stdout, output.stderr].concat();
+    let output = run_with_input(Command::new("promtool").args(["check", "metrics"]), metrics)?;
+    let printed = output.text() + &output.err;
     anyhow::ensure!(
-        output.status.success() && printed.is_empty(),
-        "promtool on the metrics of {whose}: {}",
-        String::from_utf8_lossy(&printed)
+        output.code == Some(0) && printed.is_empty(),
+        "promtool on the metrics of {whose}: {printed}"
     );
     Ok(())
 }
 
 #[test]
 fn prometheus_scrapes_operator_and_peer() -> anyhow::Result<()> {
-    if !prometheus::is_installed() {
-        skip!("prometheus_scrapes_operator_and_peer", "no prometheus and promtool here (Debian: prometheus)");
-    }
+    require!(prometheus::check_installed());
     on_newest_server("prometheus_scrapes_operator_and_peer", |space| {
         space.network("a", &json!({ "replicas": 1 }))?;
         let operator = space.operator()?;
         space.await_ready("a")?;
-        let solo = Solo::prepare("solo-0")?;
-        let _peer = solo.start()?;
+        let solo = Solo::launch("solo-0")?;
         solo.submit("measured")?.ok()?;
 
         let prometheus = Prometheus::start(&[("operator", operator.admin()), ("peer", solo.admin())])?;
@@ -62,11 +52,8 @@ fn prometheus_scrapes_operator_and_peer() -> anyhow::Result<()> {
 
 #[test]
 fn the_operators_dashboard_has_data_and_its_alerts_fire() -> anyhow::Result<()> {
-    let test = "the_operators_dashboard_has_data_and_its_alerts_fire";
-    if !prometheus::is_installed() {
-        skip!(test, "no prometheus and promtool here (Debian: prometheus)");
-    }
-    on_newest_server(test, |space| {
+    require!(prometheus::check_installed());
+    on_newest_server("the_operators_dashboard_has_data_and_its_alerts_fire", |space| {
         // Use Secret delivery: no peer runs in these pods to report its certificate.
         space.network("a", &json!({ "replicas": 1, "tls": { "delivery": "secret" } }))?;
         let operator = space.operator()?;
@@ -100,11 +87,8 @@ fn the_operators_dashboard_has_data_and_its_alerts_fire() -> anyhow::Result<()> 
 
 #[test]
 fn peers_that_run_alone_raise_no_alert_until_they_vanish() -> anyhow::Result<()> {
-    let test = "peers_that_run_alone_raise_no_alert_until_they_vanish";
-    if !prometheus::is_installed() {
-        skip!(test, "no prometheus and promtool here (Debian: prometheus)");
-    }
-    on_newest_server(test, |space| {
+    require!(prometheus::check_installed());
+    on_newest_server("peers_that_run_alone_raise_no_alert_until_they_vanish", |space| {
         space.network("a", &json!({ "replicas": 1 }))?;
         let operator = space.operator()?;
         space.await_ready("a")?;

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use sorcha_e2e::programs::{self, ProgramOutput};
 use sorcha_e2e::rest::path;
 use sorcha_e2e::space::{SOON, Space, World, assets, condition, on_newest_server};
-use sorcha_e2e::{kubelet, wait};
+use sorcha_e2e::{kubelet, require, wait};
 
 use crate::plugin::command;
 
@@ -150,12 +150,7 @@ fn create_volume(space: &Space<'_>, peer: &str, hosts: &[&str]) -> anyhow::Resul
 
 #[test]
 fn the_operator_reads_nodes_and_volumes_and_works_without_the_right_to() -> anyhow::Result<()> {
-    let assets = match assets() {
-        Ok(assets) => assets,
-        Err(reason) => {
-            sorcha_e2e::skip!("the_operator_reads_nodes_and_volumes_and_works_without_the_right_to", reason)
-        }
-    };
+    let assets = require!(assets());
     // A free node would affect the networks of other tests.
     let world = World::start(assets.last().context("there are servers")?)?;
     set_node(&world, "node", "True")?;

@@ -2,15 +2,14 @@
 //! never changes objects that it does not own.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 use std::time::Instant;
 
 use anyhow::Context as _;
 use jiff::Timestamp;
 use serde_json::{Value, json};
-use sorcha_e2e::{helm, programs, rest, wait};
+use sorcha_e2e::files::repository;
+use sorcha_e2e::{figure, helm, programs, rest, wait};
 
-use crate::quiet::print_figure;
 use sorcha_e2e::space::{SOON, Space, condition, create_namespace, lines, on_every_server};
 
 /// Every object of the single-pool network `a` that the operator restores, each with a patch that breaks it.
@@ -94,7 +93,7 @@ fn resource(kind: &str) -> anyhow::Result<&'static str> {
 #[test]
 fn every_example_yields_its_objects() -> anyhow::Result<()> {
     on_every_server("every_example_yields_its_objects", |space| {
-        let examples = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../crds/examples");
+        let examples = repository("crds/examples");
         let operator = space.operator()?;
         let mut networks = Vec::new();
         for file in std::fs::read_dir(examples)? {
@@ -162,10 +161,10 @@ fn every_example_yields_its_objects() -> anyhow::Result<()> {
                         .all(|ordinal| held["data"][format!("{name}-{pool}-{ordinal}.crt")].is_string())
                 })?;
             }
-            print_figure(&format!(
+            figure(&format!(
                 "{name}: {} objects, as render prints them, and the Secrets with keys",
                 objects.len()
-            ));
+            ))?;
         }
         drop(operator);
         Ok(())
@@ -209,12 +208,12 @@ fn deleted_or_edited_objects_are_restored() -> anyhow::Result<()> {
                 await_meant(space, resource, name, &wanted, "its deletion")?;
             }
         }
-        print_figure(&format!(
+        figure(&format!(
             "{} objects of {} kinds put back after an edit, loss of labels, loss of owner, deletion: {:.1} s in all",
             owned().len(),
             owned().iter().map(|(resource, ..)| resource).collect::<BTreeSet<_>>().len(),
             begin.elapsed().as_secs_f32()
-        ));
+        ))?;
         space.await_ready("a")?;
         space.await_rest()?;
         drop(operator);
@@ -387,7 +386,7 @@ fn equal_names_in_two_namespaces_do_not_touch() -> anyhow::Result<()> {
             );
         }
         space.await_ready("a")?;
-        print_figure("two networks of one name: 0 writes to the one while the other was changed and deleted");
+        figure("two networks of one name: 0 writes to the one while the other was changed and deleted")?;
         drop(operator);
         Ok(())
     })

@@ -3,7 +3,7 @@
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 use sorcha_e2e::rest::path;
-use sorcha_e2e::wait;
+use sorcha_e2e::{require, wait};
 
 use sorcha_e2e::space::{SOON, Space, World, assets};
 
@@ -33,10 +33,7 @@ fn constraints() -> Value {
 
 #[test]
 fn pods_leave_user_and_group_ids_to_openshift() -> anyhow::Result<()> {
-    let assets = match assets() {
-        Ok(assets) => assets,
-        Err(reason) => sorcha_e2e::skip!("pods_leave_user_and_group_ids_to_openshift", reason),
-    };
+    let assets = require!(assets());
     // Needs its own server, because every operator would see the API group.
     let world = World::start(assets.last().context("there are assets")?)?;
     world.rest.create(&path("customresourcedefinitions", "", ""), &constraints())?.ok()?;

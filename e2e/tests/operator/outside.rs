@@ -9,10 +9,9 @@ use serde_json::{Value, json};
 use sorcha_e2e::node::address_of;
 use sorcha_e2e::peer_program::PeerProgram;
 use sorcha_e2e::process::{Log, Process};
-use sorcha_e2e::{plain, programs};
+use sorcha_e2e::{figure, plain, programs};
 
 use crate::enrolment::{authority, bring_authority, ended, enrolled, files, join_token, rotate};
-use crate::quiet::print_figure;
 use sorcha_e2e::space::{SOON, Space, on_newest_server};
 
 /// A peer on a machine of its own.
@@ -105,10 +104,10 @@ fn peers_from_outside_join_and_come_back_after_weeks() -> anyhow::Result<()> {
             let began = Instant::now();
             laptop.start()?;
             laptop.await_linked(3).with_context(|| format!("{days_ago} days: {}", operator.log_tail()))?;
-            print_figure(&format!(
+            figure(&format!(
                 "away for {days_ago} days and {number} roots: linked after {:.1} s",
                 began.elapsed().as_secs_f32()
-            ));
+            ))?;
         }
         Ok(())
     })

@@ -152,7 +152,7 @@ fn a_partner_that_is_down_is_reported_holds_up_nothing_and_can_be_retired() -> a
         }
         let listed = plugin(us, &["partner", "list"])?.ok()?.text();
         ensure!(listed.contains("uk.example") && listed.contains("NotLinked"), "{listed}");
-        if prometheus::is_installed() {
+        if prometheus::check_installed().is_ok() {
             let prometheus = Prometheus::start(&[("operator", operator.admin())])?;
             prometheus.fires("SorchaNetworkPartnerNotLinked", "partner", "uk.example", SOON)?;
             for (title, query) in queries(&dashboard("operator")?, &[("operator", "operator")]) {

@@ -13,9 +13,9 @@ use serde_json::{Value, json};
 use sorcha_e2e::node::{ALWAYS_READY, address_of};
 use sorcha_e2e::process::kill;
 use sorcha_e2e::programs::{self, ProgramOutput};
-use sorcha_e2e::{plain, wait};
+use sorcha_e2e::{figure, plain, wait};
 
-use crate::quiet::{idle, is_bounded, print_figure};
+use crate::quiet::{idle, is_bounded};
 use sorcha_e2e::space::{SOON, Space, condition, on_newest_server};
 
 /// Timeout for a rollout, which takes several steps.
@@ -262,13 +262,13 @@ fn peers_are_replaced_one_at_a_time_in_use() -> anyhow::Result<()> {
         }
         let handed_over =
             operator.log().matches("it has handed over the transactions that only it held").count();
-        print_figure(&format!(
+        figure(&format!(
             "3 peers replaced in {:.1} s in use: {} acknowledged, 0 lost, longest gap {:.2} s, {handed_over} drained \
              first",
             took.as_secs_f32(),
             ids.len(),
             used.longest_gap().as_secs_f32()
-        ));
+        ))?;
         Ok(())
     })
 }
@@ -283,7 +283,7 @@ fn peers_at_rest_cost_no_write() -> anyhow::Result<()> {
         space.stays_quiet(idle()).with_context(|| operator.log_tail())?;
         let asked = space.world.audit.since(&space.user(), since);
         let reads = asked.iter().filter(|request| request.resource != "leases").count();
-        print_figure(&format!("3 real peers at rest for {:?}: 0 writes, {reads} reads", idle()));
+        figure(&format!("3 real peers at rest for {:?}: 0 writes, {reads} reads", idle()))?;
         Ok(())
     })
 }
@@ -306,7 +306,7 @@ fn peers_that_do_not_answer_stop_a_rollout() -> anyhow::Result<()> {
             &["The rollout has stopped after 0 of 3", "a-peers-0 does not answer"],
         )
         .with_context(|| operator.log_tail())?;
-        print_figure(&format!("a frozen peer: {message}"));
+        figure(&format!("a frozen peer: {message}"))?;
         is_bounded(space, "while a rollout stands still")?;
         let gone = deleted(space, since);
         anyhow::ensure!(gone.is_empty(), "replaced nevertheless: {gone:?}");
@@ -330,7 +330,7 @@ fn peers_that_do_not_start_stop_a_rollout() -> anyhow::Result<()> {
             // The message quotes the peer's own error.
             let expected = ["The rollout has stopped after 1 of 3", "a-peers-2 does not run", "log level"];
             let message = await_degraded_message(space, &expected).with_context(|| operator.log_tail())?;
-            print_figure(&format!("a peer that does not start: {message}"));
+            figure(&format!("a peer that does not start: {message}"))?;
             is_bounded(space, "while a peer crashes").map(drop)
         })?;
         for (ordinal, before) in stay.iter().enumerate() {
@@ -340,11 +340,11 @@ fn peers_that_do_not_start_stop_a_rollout() -> anyhow::Result<()> {
                 "the others are left as they are"
             );
         }
-        print_figure(&format!(
+        figure(&format!(
             "meanwhile {} acknowledged, longest gap {:.2} s",
             used.ids(None).len(),
             used.longest_gap().as_secs_f32()
-        ));
+        ))?;
         space.change("a", &json!({ "image": "sorcha-peer:2" }))?;
         await_image(space, &names(3), "sorcha-peer:2").with_context(|| operator.log_tail())?;
         await_all_held(space, "a-peers-2", &used.ids(None))?;
@@ -401,13 +401,13 @@ fn peers_hand_over_before_they_leave() -> anyhow::Result<()> {
         for pod in &pods[..2] {
             await_all_held(space, pod, &all)?;
         }
-        print_figure(&format!(
+        figure(&format!(
             "4 to 2 peers in {:.1} s in use: {} acknowledged, {} of them by those that left, 0 lost, longest gap {:.2} s",
             took.as_secs_f32(),
             all.len(),
             left.len(),
             used.longest_gap().as_secs_f32()
-        ));
+        ))?;
         Ok(())
     })
 }
@@ -422,7 +422,7 @@ fn peers_that_cannot_hand_over_stay() -> anyhow::Result<()> {
         space.change("a", &json!({ "replicas": 1 }))?;
         let message = await_degraded_message(space, &["cannot leave yet", "a-peers-1"])
             .with_context(|| operator.log_tail())?;
-        print_figure(&format!("a peer that cannot leave yet: {message}"));
+        figure(&format!("a peer that cannot leave yet: {message}"))?;
         is_bounded(space, "while a peer cannot leave yet")?;
         anyhow::ensure!(
             space.held("statefulsets", "a-peers")?["spec"]["replicas"] == 2,
@@ -434,7 +434,7 @@ fn peers_that_cannot_hand_over_stay() -> anyhow::Result<()> {
             .with_context(|| operator.log_tail())?;
         space.await_ready("a")?;
         await_all_held(space, "a-peers-0", &[alone])?;
-        print_figure("it left once the other took over: 0 lost");
+        figure("it left once the other took over: 0 lost")?;
         Ok(())
     })
 }

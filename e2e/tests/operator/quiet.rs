@@ -6,6 +6,7 @@ use anyhow::Context as _;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 use sorcha_e2e::audit::{self, Rate};
+use sorcha_e2e::figure;
 
 use sorcha_e2e::space::{Space, on_every_server, operator_from};
 
@@ -31,19 +32,13 @@ pub(crate) fn is_bounded(space: &Space<'_>, when: &str) -> anyhow::Result<Rate> 
     // On a busy machine this thread wakes late.
     asked.retain(|request| request.resource != "leases" && request.received <= since + window);
     let rate = audit::rate(&asked);
-    print_figure(&format!("{when}: {} requests in 20 s, {} in the busiest second", rate.total, rate.peak));
+    figure(&format!("{when}: {} requests in 20 s, {} in the busiest second", rate.total, rate.peak))?;
     anyhow::ensure!(
         rate.total <= TROUBLED_REQUESTS_MAX,
         "a hot loop {when}:\n{}",
         sorcha_e2e::space::lines(&asked)
     );
     Ok(rate)
-}
-
-/// Prints a measurement, bypassing the harness's output capture.
-pub(crate) fn print_figure(line: &str) {
-    use std::io::Write as _;
-    drop(std::io::stderr().write_all(format!("FIGURE: {line}\n").as_bytes()));
 }
 
 /// Creates two networks that cover many manifest features.
@@ -74,12 +69,12 @@ fn an_operator_at_rest_writes_nothing() -> anyhow::Result<()> {
         space.stays_quiet(idle())?;
         let asked = space.world.audit.since(&space.user(), since);
         let leases = asked.iter().filter(|request| request.resource == "leases").count();
-        print_figure(&format!(
+        figure(&format!(
             "{}: two networks at rest for {:?}: 0 writes, {} reads, {leases} requests for the Lease",
             space.world.server.version(),
             idle(),
             asked.len() - leases
-        ));
+        ))?;
 
         // Trigger reconciliation with an annotation that does not affect the desired state.
         let since = Timestamp::now();
@@ -173,7 +168,7 @@ fn a_new_operator_changes_no_pod_template() -> anyhow::Result<()> {
         })?;
         let container = &set["spec"]["template"]["spec"]["containers"][0];
         anyhow::ensure!(!container["env"].to_string().contains("SORCHA_OLDER"), "{container}");
-        print_figure(&format!("image after the user's change: {}", container["image"]));
+        figure(&format!("image after the user's change: {}", container["image"]))?;
         drop(operator);
         Ok(())
     })

@@ -65,7 +65,7 @@ fn directory(space: &Space<'_>) -> PathBuf {
     space.world.server.directory().join("node").join(&space.name)
 }
 
-/// Versions before 0.4.0 leave a volume without this folder.
+/// Leaves volumes that have kept no root, as the stored volumes of old networks may be.
 fn remove_kept_roots(space: &Space<'_>) -> anyhow::Result<()> {
     for peer in names(2) {
         std::fs::remove_dir_all(directory(space).join(peer).join("state/kept-roots"))?;

@@ -5,12 +5,11 @@ use std::collections::BTreeSet;
 use anyhow::Context as _;
 use jiff::Timestamp;
 use serde_json::{Value, json};
-use sorcha_e2e::audit;
 use sorcha_e2e::node::WITH_PEERS;
 use sorcha_e2e::rest::path;
-use sorcha_e2e::wait;
+use sorcha_e2e::{audit, require};
+use sorcha_e2e::{figure, wait};
 
-use crate::quiet::print_figure;
 use sorcha_e2e::space::{SOON, Space, World, assets, create_namespace};
 
 /// (verb, group, resource).
@@ -116,10 +115,7 @@ impl Team<'_> {
 
 #[test]
 fn the_role_grants_exactly_the_permissions_in_use() -> anyhow::Result<()> {
-    let assets = match assets() {
-        Ok(assets) => assets,
-        Err(reason) => sorcha_e2e::skip!("the_role_grants_exactly_the_permissions_in_use", reason),
-    };
+    let assets = require!(assets());
     // This operator watches all namespaces, so it needs a server without other operators.
     let world = World::start(assets.last().context("there are servers")?)?;
     install(&world, "PodMonitor", "monitoring.coreos.com")?;
@@ -143,11 +139,11 @@ fn the_role_grants_exactly_the_permissions_in_use() -> anyhow::Result<()> {
     let unseen: BTreeSet<Right> =
         UNSEEN.iter().map(|(verb, group, resource)| (verb, group, resource)).map(owned).collect();
     let too_much: Vec<&Right> = given.difference(&used).filter(|right| !unseen.contains(*right)).collect();
-    print_figure(&format!(
+    figure(&format!(
         "the role gives {} rights, {} were used",
         given.len(),
         used.intersection(&given).count()
-    ));
+    ))?;
     anyhow::ensure!(too_much.is_empty(), "rights that no call needs: {too_much:?}");
     Ok(())
 }

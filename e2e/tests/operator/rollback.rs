@@ -5,7 +5,7 @@ use anyhow::{Context as _, ensure};
 use serde_json::json;
 use sorcha_e2e::released::Release;
 use sorcha_e2e::space::{SOON, Space, World, assets, define};
-use sorcha_e2e::{released_sources, skip, wait};
+use sorcha_e2e::{released_sources, require, wait};
 
 /// Each network, and how `kubectl apply` writes it.
 const NETWORKS: [(&str, &str); 2] = [("client", "--server-side=false"), ("server", "--server-side=true")];
@@ -25,12 +25,8 @@ fn apply(space: &Space<'_>, name: &str, mode: &str) -> anyhow::Result<()> {
 
 #[test]
 fn fields_that_a_released_crd_dropped_are_reported_until_they_are_back() -> anyhow::Result<()> {
-    let test = "fields_that_a_released_crd_dropped_are_reported_until_they_are_back";
-    let assets = match assets() {
-        Ok(assets) => assets,
-        Err(reason) => skip!(test, reason),
-    };
-    let released = released_sources!(test, Release::LATEST, &["crds/generated"]);
+    let assets = require!(assets());
+    let released = released_sources!(Release::Latest, &["crds/generated"]);
     // A server of its own, because the test changes the definition.
     let world = World::start(assets.last().context("there are servers")?)?;
     let space = Space::create(&world, "rollback")?;

@@ -6,6 +6,7 @@ use serde_json::json;
 
 use crate::quiet::is_bounded;
 use sorcha_e2e::space::{Space, World, assets, condition, define, on_every_server, on_newest_server};
+use sorcha_e2e::{figure, require};
 
 /// Waits until a condition has this status and its message contains `expected`. Checks the form of its reason
 /// and message.
@@ -28,7 +29,7 @@ fn await_condition_message(
     anyhow::ensure!(camel, "'{reason}' is no reason in CamelCase");
     let message = found["message"].as_str().unwrap_or_default();
     anyhow::ensure!(message.ends_with('.') || message.ends_with(')'), "no sentence: {message}");
-    crate::quiet::print_figure(&format!("{network}: {kind}={status} {reason}: {message}"));
+    figure(&format!("{network}: {kind}={status} {reason}: {message}"))?;
     Ok(())
 }
 
@@ -262,12 +263,8 @@ fn a_secret_that_is_missing_is_reported() -> anyhow::Result<()> {
 
 #[test]
 fn an_outdated_crd_is_reported_and_its_known_status_fields_are_written() -> anyhow::Result<()> {
-    let test = "an_outdated_crd_is_reported_and_its_known_status_fields_are_written";
     // Needs its own server, because it changes the cluster-wide CRD.
-    let assets = match assets() {
-        Ok(assets) => assets,
-        Err(reason) => sorcha_e2e::skip!(test, reason),
-    };
+    let assets = require!(assets());
     let world = World::start(assets.last().context("there are assets")?)?;
     let of_status = "/spec/versions/0/schema/openAPIV3Schema/properties/status/properties";
     let earlier = json!([
@@ -289,7 +286,7 @@ fn an_outdated_crd_is_reported_and_its_known_status_fields_are_written() -> anyh
     })?;
     let note = event["message"].as_str().or_else(|| event["note"].as_str()).unwrap_or_default();
     anyhow::ensure!(note.contains(".status.peers") && note.contains("sorcha-operator crd"), "{event}");
-    crate::quiet::print_figure(note);
+    figure(note)?;
     space.await_silence("a")?;
     space.await_rest()?;
     space.stays_quiet(std::time::Duration::from_secs(5))?;

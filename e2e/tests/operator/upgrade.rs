@@ -19,8 +19,7 @@ fn pods_and_templates(space: &Space<'_>) -> anyhow::Result<Vec<Value>> {
 
 #[test]
 fn ports_that_a_released_operator_has_opened_stay_open_until_the_manifest_decides() -> anyhow::Result<()> {
-    let test = "ports_that_a_released_operator_has_opened_stay_open_until_the_manifest_decides";
-    let released = released_programs!(test);
+    let released = released_programs!();
     on_newest_server("held_after_an_upgrade", |space| {
         let has_port = |policy: &Value| policy["spec"].to_string().contains("8080");
         let old = Operator::start_command(programs::command_of(&released.operator), &space.setup())?;
@@ -63,7 +62,7 @@ fn a_new_operator_replaces_no_pod_of_a_released_one() -> anyhow::Result<()> {
             }),
         ),
     ];
-    let released = released_programs!("a_new_operator_replaces_no_pod_of_a_released_one");
+    let released = released_programs!();
     on_newest_server("a_new_operator", |space| {
         let mut setup = space.setup();
         setup.start.environment.retain(|(name, _)| name != "SORCHA_PEER_IMAGE");

@@ -28,7 +28,6 @@ fn parse_stat(stat: &str) -> Option<(i32, char)> {
     Some((fields.next()?.parse().ok()?, state))
 }
 
-/// All running descendants of a process.
 pub(crate) fn descendants(root: u32) -> BTreeSet<i32> {
     let parents = parents();
     let mut found = BTreeSet::new();

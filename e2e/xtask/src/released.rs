@@ -35,7 +35,6 @@ that SORCHA_RELEASED names, otherwise below sorcha/released in XDG_CACHE_HOME or
 plain or packed with xz, are not built again. Each release takes as long as a build of the container images.")]
 pub(crate) struct Args {}
 
-/// Builds what is missing.
 pub(crate) fn run(workspace: &Workspace, _: &Args) -> Result<()> {
     let folder = folder(workspace)?;
     for release in &RELEASES {

@@ -16,7 +16,6 @@ pub(crate) fn print_line(line: &str) {
     let _closed = writeln!(out, "{line}").and_then(|()| out.flush());
 }
 
-/// Writes a line to standard error.
 pub(crate) fn print_error(line: &str) {
     let _closed = writeln!(std::io::stderr(), "{line}");
 }

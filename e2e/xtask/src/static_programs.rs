@@ -27,7 +27,6 @@ pub(crate) enum Platform {
 }
 
 impl Platform {
-    /// The platform whose programs run here.
     pub(crate) fn of_this_machine() -> Self {
         if cfg!(target_arch = "aarch64") { Self::Arm } else { Self::X86 }
     }

@@ -13,7 +13,6 @@ fn run(command: &mut Command) -> String {
     output
 }
 
-/// The result of one `cargo run`.
 struct Build {
     was_compiled: bool,
     /// The word that the program printed, in its parentheses.

@@ -66,7 +66,7 @@ impl Args {
     fn find_baseline(&self) -> Result<PathBuf> {
         match &self.baseline {
             Some(program) => Ok(std::path::absolute(program)?),
-            None => Ok(Release::LATEST.programs().map_err(anyhow::Error::msg)?.peer.clone()),
+            None => Ok(Release::Latest.programs().map_err(anyhow::Error::msg)?.peer.clone()),
         }
     }
 
@@ -88,7 +88,7 @@ impl Args {
 /// Runs the scenarios. Each prints its result to standard error when it ends, so that a failure does not lose
 /// the other results.
 pub(crate) fn run(place: &Place, args: &Args) -> Result<Value> {
-    if let Some(reason) = lab::lacks(&["tc"]) {
+    if let Err(reason) = lab::check_needs(&["tc"]) {
         bail!("the shops cannot be measured here: {reason}");
     }
     let setup = Setup::default()

@@ -64,7 +64,6 @@ impl<'a> Members<'a> {
         Ok(())
     }
 
-    /// Removes a peer, which keeps running.
     pub(super) fn remove(&mut self, terminal: Terminal<'_>, at: Peer, peer: Peer) -> Result<()> {
         let line = format!("sudo sorcha-peer remove {peer} --yes");
         if !is_refusal(&terminal.run(at, &format!("{line} --dry-run"))?) {

@@ -202,7 +202,6 @@ pub(crate) enum Slip {
 }
 
 impl Slip {
-    /// All slips.
     pub(crate) const ALL: [Self; 9] = [
         Self::OmitToken,
         Self::MisnameRegister,

@@ -70,7 +70,6 @@ impl History {
         Ok(history)
     }
 
-    /// Writes the history as JSON.
     pub(crate) fn write(&self, path: &Path) -> Result<()> {
         std::fs::write(path, serde_json::to_string_pretty(self)? + "\n")
             .with_context(|| format!("cannot write {}", path.display()))

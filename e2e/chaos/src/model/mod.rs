@@ -24,7 +24,6 @@ pub(crate) use verdict::Verdict;
 
 use crate::journal::{Entry, Event};
 
-/// Checks all promises.
 pub(crate) fn judge(entries: &[Entry]) -> Vec<Verdict> {
     let facts = Facts::new(entries);
     vec![

@@ -25,7 +25,6 @@ pub(super) fn acknowledged() -> Outcome {
 pub(super) struct Script {
     pub(super) entries: Vec<Entry>,
     pub(super) now_ms: u64,
-    /// The register of the order.
     register: &'static str,
 }
 
@@ -76,7 +75,6 @@ impl Script {
         self.then(Event::PeerStarted { peer: peer.into(), firm: "acme".into(), released: true }).wait(100)
     }
 
-    /// The peer shows a problem.
     pub(super) fn show(self, peer: &str, code: &str) -> Self {
         let problem = Problem { code: code.into(), subject: peer.into(), text: String::new() };
         let began_ms = self.now_ms;
@@ -142,7 +140,6 @@ impl Script {
         self.judge(check).broken
     }
 
-    /// Checks a promise.
     pub(super) fn judge(&self, check: fn(&Facts) -> Verdict) -> Verdict {
         check(&Facts::new(&self.entries))
     }

@@ -30,8 +30,7 @@ struct Status {
     confined_to_lan: bool,
     #[serde(default)]
     delivery_waits: Vec<IgnoredAny>,
-    /// Peers before 0.3.0 have no such list.
-    problems: Option<Vec<ListedProblem>>,
+    problems: Vec<ListedProblem>,
 }
 
 #[derive(Deserialize)]
@@ -109,15 +108,14 @@ pub(super) fn is_caught_up(machine: &Machine) -> bool {
     })
 }
 
-/// The peer's own problems, if its version lists them.
-pub(super) fn list_problems(machine: &Machine) -> Result<Option<Vec<Problem>>> {
+pub(super) fn list_problems(machine: &Machine) -> Result<Vec<Problem>> {
     let convert = |ListedProblem { code, subject, message, next_step }| Problem {
         code,
         subject,
         text: format!("{message} {next_step}"),
     };
     let status: Status = get(machine, "/v1/status")?;
-    Ok(status.problems.map(|problems| problems.into_iter().map(convert).collect()))
+    Ok(status.problems.into_iter().map(convert).collect())
 }
 
 /// The private registers that the peer knows.

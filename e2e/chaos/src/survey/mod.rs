@@ -17,7 +17,7 @@ use crate::world::{Machine, World};
 pub(crate) fn sample(world: &World, journal: &Journal) {
     for (peer, machine) in running_peers(world) {
         let began_ms = journal.now_ms();
-        if let Some(problems) = note_error(journal, peer, api::list_problems(machine)).flatten() {
+        if let Some(problems) = note_error(journal, peer, api::list_problems(machine)) {
             journal.record(Event::Problems { peer: peer.to_string(), began_ms, problems });
         }
         if let Some(usage) = measure_usage(peer, machine) {

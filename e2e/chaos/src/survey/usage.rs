@@ -4,15 +4,14 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use sorcha_e2e::process::memory_bytes;
+
 /// The unit of `st_blocks`, see stat(2).
 const BLOCK_BYTES: u64 = 512;
 
 /// The anonymous resident memory of a process in bytes, unless the process has ended.
 pub(super) fn measure_memory(pid: i32) -> Option<u64> {
-    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    let value = status.lines().find_map(|line| line.strip_prefix("RssAnon:"))?;
-    let kibibytes: u64 = value.strip_suffix("kB")?.trim().parse().ok()?;
-    Some(kibibytes * 1024)
+    memory_bytes(pid, "RssAnon").ok()
 }
 
 /// The open file descriptors of a process, unless the process has ended.

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
+use sorcha_e2e::files::last_lines;
 
 use super::commands::peer_program;
 use super::layout::Layout;
@@ -89,7 +90,5 @@ impl EventRecorder {
 }
 
 pub(super) fn read_log_tail(layout: &Layout, peer: Peer) -> String {
-    let log = fs::read_to_string(layout.log(peer)).unwrap_or_default();
-    let lines: Vec<&str> = log.lines().collect();
-    lines[lines.len().saturating_sub(LOG_LINES_MAX)..].join("\n")
+    last_lines(&fs::read_to_string(layout.log(peer)).unwrap_or_default(), LOG_LINES_MAX)
 }

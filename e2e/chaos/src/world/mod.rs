@@ -86,7 +86,7 @@ impl World {
             history.shared_lan.then(|| Nat::Dropping.install_for_shop(lab.public.host()?)).transpose()?;
         let machines = create_machines(&lab, shop.as_ref(), &history.archives, &layout, journal)?;
         for &peer in &history.released {
-            machines.get(peer).install(&Release::Fifth.programs().map_err(anyhow::Error::msg)?.peer)?;
+            machines.get(peer).install(&Release::Latest.programs().map_err(anyhow::Error::msg)?.peer)?;
         }
         for firm in Firm::ALL {
             create_application(firm, &layout, &machines)?;
@@ -133,7 +133,6 @@ impl World {
         self.targets().end(mishap, ending).with_context(|| format!("cannot end '{mishap}'"))
     }
 
-    /// The mishaps that last now.
     pub(crate) fn mishaps(&self) -> Vec<Mishap> {
         self.active().keys().copied().collect()
     }
@@ -177,7 +176,6 @@ impl World {
         self.layout.recovery_code()
     }
 
-    /// The bank's manifest.
     pub(crate) fn manifest(&self) -> Value {
         self.bank.manifest()
     }
@@ -238,7 +236,6 @@ impl World {
         Ok(serde_json::from_str(&answer.body)?)
     }
 
-    /// The folder of the run.
     pub(crate) fn folder(&self) -> &Path {
         &self.layout.root
     }

@@ -95,8 +95,7 @@ fn on_the_peer_port_only_the_operators_backup_writes_and_restores() -> anyhow::R
     drop((writer, running));
 
     // A network with a new CA waits for the old root, and writes nothing meanwhile.
-    let successor = &Solo::prepare("owner")?;
-    let _running = successor.start()?;
+    let successor = &Solo::launch("owner")?;
     let objects = location.read_all()?;
     let _writer =
         Worker::start(write_as(&location, successor, &issue_for_backup(successor)?).args(restore_first))?;

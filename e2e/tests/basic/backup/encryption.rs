@@ -82,8 +82,7 @@ fn a_key_encrypts_an_existing_backup_and_can_be_replaced() -> anyhow::Result<()>
 #[test]
 fn a_loss_in_an_encrypted_backup_is_accepted_only_with_yes() -> anyhow::Result<()> {
     let location = Location::directory()?;
-    let peer = &Solo::prepare("owner")?;
-    let _running = peer.start()?;
+    let peer = &Solo::launch("owner")?;
     let key = save_keys(peer, "backup.key", &generate_key()?)?;
     submit(peer, FORECASTS, b"rain")?;
     location.back_up(peer, &[&key])?;
@@ -103,7 +102,7 @@ fn a_loss_in_an_encrypted_backup_is_accepted_only_with_yes() -> anyhow::Result<(
 
 #[test]
 fn a_released_writer_continues_todays_encrypted_backup() -> anyhow::Result<()> {
-    let released = released_programs!("a_released_writer_continues_todays_encrypted_backup");
+    let released = released_programs!();
     let location = Location::directory()?;
     let peer = &Solo::prepare("owner")?;
     let key = save_keys(peer, "backup.key", &generate_key()?)?;

@@ -5,8 +5,8 @@ use serde_json::json;
 use sorcha_e2e::client::{await_answer, await_count, items, submit, text};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::{network, start_linked};
+use sorcha_e2e::require;
 use sorcha_e2e::s3::{S3Server, find_seaweedfs};
-use sorcha_e2e::skip;
 
 use crate::backup::harness::{
     ORDERS, await_states, create_orders, ensure_delivers, ensure_erased, erase_and_wait, has_marker,
@@ -21,9 +21,7 @@ fn a_directory_drops_erased_bodies_after_its_delay_and_no_restore_brings_them_ba
 
 #[test]
 fn a_bucket_drops_erased_bodies_after_its_delay_and_no_restore_brings_them_back() -> anyhow::Result<()> {
-    if let Err(reason) = find_seaweedfs() {
-        skip!("a_bucket_drops_erased_bodies_after_its_delay_and_no_restore_brings_them_back", reason);
-    }
+    require!(find_seaweedfs());
     drop_after_delay(&Location::bucket()?)
 }
 
@@ -88,9 +86,7 @@ fn drop_after_delay(location: &Location) -> anyhow::Result<()> {
 
 #[test]
 fn a_locked_object_keeps_an_erased_body_and_the_writer_names_it() -> anyhow::Result<()> {
-    if let Err(reason) = find_seaweedfs() {
-        skip!("a_locked_object_keeps_an_erased_body_and_the_writer_names_it", reason);
-    }
+    require!(find_seaweedfs());
     let location = Location::Bucket(S3Server::start()?);
     let peer = &Solo::prepare("owner")?;
     let Location::Bucket(server) = &location else { unreachable!() };

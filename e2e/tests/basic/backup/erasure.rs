@@ -4,14 +4,15 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use sorcha_e2e::client::{await_count, get, run_register_command, submit};
+use sorcha_e2e::files::copy_directory;
 use sorcha_e2e::network::Network;
 use sorcha_e2e::peers::{network, start_linked};
 use sorcha_e2e::random::noise;
 use sorcha_e2e::{store_files, wait};
 
 use crate::backup::harness::{
-    MARKER, ORDERS, SOON, await_states, copy_directory, create_orders, ensure_delivers, ensure_erased,
-    ensure_one_message, erase, erase_and_wait, find_marker, has_marker, read_body, submit_marked,
+    MARKER, ORDERS, SOON, await_states, create_orders, ensure_delivers, ensure_erased, ensure_one_message,
+    erase, erase_and_wait, find_marker, has_marker, read_body, submit_marked,
 };
 
 #[test]

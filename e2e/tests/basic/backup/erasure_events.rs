@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use sorcha_e2e::client::{await_answer, await_count, items, request, submit, text};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::{network, start_linked};
-use sorcha_e2e::wait;
 use sorcha_e2e::worker::Worker;
+use sorcha_e2e::{needs, require, wait};
 
 use crate::backup::harness::{ORDERS, SOON, create_orders, erase_and_wait, marked_body, tail};
 
@@ -78,9 +78,7 @@ fn subscribers_that_ask_get_the_erasure_also_after_an_absence_and_others_go_on_p
 {
     const ASKING: &str = "from=earliest&erasures=true";
     const PLAIN: &str = "from=earliest";
-    if let Err(reason) = sorcha_e2e::needs::program("curl") {
-        sorcha_e2e::skip!("backup::erasure_events", reason);
-    }
+    require!(needs::program("curl"));
     let [owner, member] = &network(["owner", "member"])?;
     let [_owner_runs, member_runs] = start_linked([owner, member])?;
     create_orders(owner, &[member])?;

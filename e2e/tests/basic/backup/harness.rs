@@ -1,8 +1,7 @@
 //! Compares the histories of peers, erases bodies, and searches for what is left of them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::ensure;
@@ -14,7 +13,7 @@ use sorcha_e2e::client::{
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::start_linked;
 use sorcha_e2e::process::Process;
-use sorcha_e2e::programs::{self, ProgramOutput};
+use sorcha_e2e::programs::ProgramOutput;
 use sorcha_e2e::random::noise;
 use sorcha_e2e::{store_files, wait};
 
@@ -34,10 +33,6 @@ pub(crate) fn lose_disks<const N: usize>(
     drop(running);
     peers.iter().try_for_each(|peer| std::fs::remove_dir_all(peer.state()))?;
     start_linked(peers)
-}
-
-pub(crate) fn copy_directory(from: &Path, to: &Path) -> anyhow::Result<()> {
-    programs::run(Command::new("cp").arg("-a").args([from, to]))?.ok().map(drop)
 }
 
 /// Fails unless a command has failed with one line on standard error, which has all these parts.
@@ -77,7 +72,7 @@ pub(crate) fn tail(peer: &Solo, args: &[&str]) -> anyhow::Result<Vec<Value>> {
     let timeout = format!("--timeout={}s", SOON.as_secs());
     let output = peer.cli(&[&["tail", &timeout, "-o", "json"], args].concat())?.ok()?;
     ensure!(output.err.is_empty(), "tail at {}: {}", peer.uri(), output.err);
-    Ok(output.text().lines().map(serde_json::from_str).collect::<Result<_, _>>()?)
+    output.json_lines()
 }
 
 pub(crate) fn ids_of(transactions: &[Value]) -> Vec<String> {

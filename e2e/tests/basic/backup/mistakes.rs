@@ -6,8 +6,8 @@ use anyhow::ensure;
 use sorcha_e2e::client::{await_answer, items, submit, text};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::random::noise;
+use sorcha_e2e::require;
 use sorcha_e2e::s3::find_seaweedfs;
-use sorcha_e2e::skip;
 use sorcha_e2e::small_disk::SmallDisk;
 use sorcha_e2e::worker::Worker;
 
@@ -34,12 +34,9 @@ fn ensure_unusable(
 
 #[test]
 fn wrong_credentials_and_a_missing_bucket_each_give_one_message() -> anyhow::Result<()> {
-    if let Err(reason) = find_seaweedfs() {
-        skip!("wrong_credentials_and_a_missing_bucket_each_give_one_message", reason);
-    }
+    require!(find_seaweedfs());
     let location = Location::bucket()?;
-    let peer = &Solo::prepare("first")?;
-    let _running = peer.start()?;
+    let peer = &Solo::launch("first")?;
     for variable in ["AWS_SECRET_ACCESS_KEY", "AWS_ACCESS_KEY_ID"] {
         let program = || {
             let mut program = location.program();
@@ -62,8 +59,7 @@ fn wrong_credentials_and_a_missing_bucket_each_give_one_message() -> anyhow::Res
 #[test]
 fn a_missing_directory_gives_one_message_and_is_not_created() -> anyhow::Result<()> {
     let location = Location::directory()?;
-    let peer = &Solo::prepare("first")?;
-    let _running = peer.start()?;
+    let peer = &Solo::launch("first")?;
     let address = format!("{}/not-mounted", location.address());
     ensure_unusable(peer, || location.program(), &address, &[&address, "does not exist"])?;
     ensure!(!std::fs::exists(location.address())?);
@@ -73,8 +69,7 @@ fn a_missing_directory_gives_one_message_and_is_not_created() -> anyhow::Result<
 #[test]
 fn a_mistyped_location_does_not_replace_a_good_backup_in_the_status() -> anyhow::Result<()> {
     let location = Location::directory()?;
-    let peer = &Solo::prepare("first")?;
-    let _running = peer.start()?;
+    let peer = &Solo::launch("first")?;
     location.back_up(peer, &[])?;
     let address = format!("{}/not/mounted", location.address());
     let mut write = location.program();
@@ -88,8 +83,7 @@ fn a_mistyped_location_does_not_replace_a_good_backup_in_the_status() -> anyhow:
 #[test]
 fn a_run_ends_the_fault_of_its_directory_however_the_path_is_written() -> anyhow::Result<()> {
     let location = Location::directory()?;
-    let peer = &Solo::prepare("first")?;
-    let _running = peer.start()?;
+    let peer = &Solo::launch("first")?;
     location.back_up(peer, &[])?;
     let write_here = |key_file: &str| {
         let mut write = location.program();
@@ -107,8 +101,7 @@ fn a_run_ends_the_fault_of_its_directory_however_the_path_is_written() -> anyhow
 #[test]
 fn a_writer_that_finds_no_backup_to_restore_does_not_report_success() -> anyhow::Result<()> {
     let location = Location::directory()?;
-    let peer = &Solo::prepare("first")?;
-    let _running = peer.start()?;
+    let peer = &Solo::launch("first")?;
     let _writer = location.follow(peer, &["--restore"])?;
     let status = await_answer(peer, "/v1/status", |status| status["backup"]["restorePhase"] == "done")?;
     ensure!(status["backup"]["restoreIncomplete"] == true, "{status}");
@@ -117,12 +110,9 @@ fn a_writer_that_finds_no_backup_to_restore_does_not_report_success() -> anyhow:
 
 #[test]
 fn a_bundle_of_many_roots_is_accepted() -> anyhow::Result<()> {
-    if let Err(reason) = find_seaweedfs() {
-        skip!("a_bundle_of_many_roots_is_accepted", reason);
-    }
+    require!(find_seaweedfs());
     let location = Location::bucket()?;
-    let peer = &Solo::prepare("first")?;
-    let _running = peer.start()?;
+    let peer = &Solo::launch("first")?;
     let bundle = peer.path().join("bundle.crt");
     std::fs::write(&bundle, std::fs::read(peer.path().join("tls/ca.crt"))?.repeat(150))?;
     let mut write = location.program();
@@ -136,12 +126,7 @@ fn a_full_volume_gives_one_message_and_the_writer_goes_on_when_there_is_room() -
     let location = Location::directory()?;
     let peer = &Solo::prepare("first")?;
     let Location::Directory(directory) = &location else { unreachable!() };
-    let Some(disk) = SmallDisk::mount(directory.path(), 4) else {
-        skip!(
-            "a_full_volume_gives_one_message_and_the_writer_goes_on_when_there_is_room",
-            "mounting needs root"
-        );
-    };
+    let disk = require!(SmallDisk::mount(directory.path(), 4));
     let _running = peer.start()?;
     submit(peer, "news", b"fits")?;
     location.back_up(peer, &[])?;

@@ -9,13 +9,14 @@ use sorcha_e2e::client::{
     await_answer, await_count, await_register, create_open, items, run_register_command, submit, text,
     try_submit,
 };
+use sorcha_e2e::files::copy_directory;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::process::Process;
-use sorcha_e2e::programs;
 use sorcha_e2e::released::extract;
 use sorcha_e2e::wait;
+use sorcha_e2e::{needs, programs, require};
 
-use super::harness::{SOON, copy_directory};
+use super::harness::SOON;
 use crate::joining::{manage, path_of, prepare_machine, set_up};
 
 /// A private register of `office` and `laptop`.
@@ -284,9 +285,7 @@ fn a_machine_that_knows_of_its_replacement_refuses_submissions() -> anyhow::Resu
 
 #[test]
 fn a_backup_of_0_2_0_comes_back_once_its_root_is_confirmed() -> anyhow::Result<()> {
-    if let Err(reason) = sorcha_e2e::needs::program("xz") {
-        sorcha_e2e::skip!("a_backup_of_0_2_0_comes_back_once_its_root_is_confirmed", reason);
-    }
+    require!(needs::program("xz"));
     let office = prepare_machine("office")?;
     extract("29e9f09/backup-of-a-machine.tar.xz", office.path())?;
     let backup = path_of(&office, "backup");

@@ -49,7 +49,7 @@ fn after_the_loss_of_all_disks_interrupted_and_repeated_restores_bring_back_ever
     let _owner_runs = owner.start()?;
     let report = location.restore(owner, &[])?;
     ensure!(report["present"] != 0 && report["registers"] == 1 && report["cursors"] == 1, "{report}");
-    figure("interrupted restore", &format!("had stored {} of {}", report["present"], history.count()))?;
+    figure(&format!("had stored {} of {}", report["present"], history.count()))?;
     for peer in [owner, member] {
         let report = location.restore(owner, &[])?;
         ensure!(report["stored"] == 0 && report["present"] == history.count(), "{report}");
@@ -269,8 +269,7 @@ fn the_whole_outbox_is_carried_to_another_peer_in_one_directory() -> anyhow::Res
 #[test]
 fn a_backup_whose_first_run_has_not_ended_is_not_whole() -> anyhow::Result<()> {
     let location = Location::directory()?;
-    let peer = &Solo::prepare("owner")?;
-    let _running = peer.start()?;
+    let peer = &Solo::launch("owner")?;
     submit(peer, "news", b"1")?;
     location.back_up(peer, &[])?;
     for checkpoint in location.read_all()?.keys().filter(|path| path.contains("/checkpoints/")) {

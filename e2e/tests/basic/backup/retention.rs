@@ -27,8 +27,7 @@ fn prepare_in_the_past(clock: &Clock) -> anyhow::Result<[Solo; 2]> {
 fn after_a_wrong_retention_is_corrected_include_expired_brings_the_transactions_back_at_all_peers()
 -> anyhow::Result<()> {
     let location = Location::directory()?;
-    let folder = tempfile::tempdir()?;
-    let clock = Clock::make(folder.path())?;
+    let clock = Clock::new()?;
     let [first, second] = &prepare_in_the_past(&clock)?;
     let peers = [first, second];
     let running = start_linked(peers)?;
@@ -84,8 +83,7 @@ fn after_a_wrong_retention_is_corrected_include_expired_brings_the_transactions_
 fn a_backup_deletes_a_transaction_only_when_its_retention_has_passed_since_the_peer_removed_it()
 -> anyhow::Result<()> {
     let location = Location::directory()?;
-    let folder = tempfile::tempdir()?;
-    let clock = Clock::make(folder.path())?;
+    let clock = Clock::new()?;
     let [first, second] = &prepare_in_the_past(&clock)?;
     let peers = [first, second];
     let running = start_linked(peers)?;

@@ -7,8 +7,8 @@ use serde_json::Value;
 use sorcha_e2e::client::{await_answer, create_open, submit, text};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::random::noise;
+use sorcha_e2e::require;
 use sorcha_e2e::s3::{S3Server, find_seaweedfs};
-use sorcha_e2e::skip;
 use sorcha_e2e::worker::Worker;
 
 use crate::backup::harness::{History, MARKER, ORDERS, SOON, create_orders, erase_and_wait, lose_disks};
@@ -55,9 +55,7 @@ fn read_commands(
 
 #[test]
 fn the_guide_restores_everything_after_each_object_was_overwritten_and_deleted() -> anyhow::Result<()> {
-    if let Err(reason) = find_seaweedfs() {
-        skip!("the_guide_restores_everything_after_each_object_was_overwritten_and_deleted", reason);
-    }
+    require!(find_seaweedfs());
     let location = Location::Bucket(start_server()?);
     let peer = &Solo::prepare("owner")?;
     let Location::Bucket(server) = &location else { unreachable!() };
@@ -96,9 +94,7 @@ fn the_guide_restores_everything_after_each_object_was_overwritten_and_deleted()
 
 #[test]
 fn the_policy_lets_a_writer_erase_and_changed_credentials_apply_in_the_next_run() -> anyhow::Result<()> {
-    if let Err(reason) = find_seaweedfs() {
-        skip!("the_policy_lets_a_writer_erase_and_changed_credentials_apply_in_the_next_run", reason);
-    }
+    require!(find_seaweedfs());
     let server = start_server()?;
     let peer = &Solo::prepare("owner")?;
     let secret = tempfile::tempdir()?;

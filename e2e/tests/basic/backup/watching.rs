@@ -7,7 +7,7 @@ use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::{configure, network, start_linked};
 use sorcha_e2e::small_disk::SmallDisk;
 use sorcha_e2e::worker::Worker;
-use sorcha_e2e::{skip, wait};
+use sorcha_e2e::{require, wait};
 
 use crate::backup::harness::SOON;
 use crate::backup::location::Location;
@@ -61,11 +61,8 @@ fn a_following_writer_goes_on_with_a_swapped_disk() -> anyhow::Result<()> {
     let location = Location::directory()?;
     let mount_point = std::path::PathBuf::from(location.address());
     std::fs::create_dir(&mount_point)?;
-    let Some(disk) = SmallDisk::mount(&mount_point, 4) else {
-        skip!("a_following_writer_goes_on_with_a_swapped_disk", "mounting a tmpfs needs root");
-    };
-    let peer = &Solo::prepare("first")?;
-    let _running = peer.start()?;
+    let disk = require!(SmallDisk::mount(&mount_point, 4));
+    let peer = &Solo::launch("first")?;
     let mut follow = location.command(peer, "write", &["--follow", "--every=100ms"]);
     let writer = Worker::start(follow.env("XDG_STATE_HOME", peer.path()))?;
     let await_backup = |transactions: u64, has_fault: bool| {

@@ -12,7 +12,7 @@ use sorcha_e2e::peers::{network, start_linked};
 use sorcha_e2e::random::{Random, noise};
 use sorcha_e2e::s3::{S3Server, find_seaweedfs};
 use sorcha_e2e::small_disk::SmallDisk;
-use sorcha_e2e::{programs, skip, wait};
+use sorcha_e2e::{programs, require, wait};
 
 use crate::backup::harness::{
     History, ORDERS, SOON, create_orders, is_encryption_warning, lose_disks, read_body, tail,
@@ -29,9 +29,7 @@ fn a_directory_survives_kills_of_its_writer_and_verify_names_each_damage() -> an
 
 #[test]
 fn a_bucket_survives_kills_of_writer_and_server_and_verify_names_each_damage() -> anyhow::Result<()> {
-    if let Err(reason) = find_seaweedfs() {
-        skip!("a_bucket_survives_kills_of_writer_and_server_and_verify_names_each_damage", reason);
-    }
+    require!(find_seaweedfs());
     survive_faults(Location::bucket()?)
 }
 
@@ -183,8 +181,7 @@ fn damage_and_repair(location: &Location, peer: &Solo, path: &str, content: &[u8
 #[test]
 fn a_following_writer_waits_for_an_unmounted_volume_and_reads_a_changed_key_file() -> anyhow::Result<()> {
     let location = Location::directory()?;
-    let peer = &Solo::prepare("first")?;
-    let _running = peer.start()?;
+    let peer = &Solo::launch("first")?;
     let key_file = peer.path().join("backup.key");
     std::fs::write(&key_file, "01".repeat(32))?;
     submit(peer, "news", b"1")?;
@@ -216,12 +213,7 @@ fn a_writer_begins_a_backup_on_another_disk_but_not_beneath_the_mount_point() ->
     let peer = &Solo::prepare("first")?;
     let mount_point = std::path::PathBuf::from(location.address());
     std::fs::create_dir(&mount_point)?;
-    let Some(disk) = SmallDisk::mount(&mount_point, 4) else {
-        skip!(
-            "a_writer_begins_a_backup_on_another_disk_but_not_beneath_the_mount_point",
-            "mounting a tmpfs needs root"
-        );
-    };
+    let disk = require!(SmallDisk::mount(&mount_point, 4));
     let _running = peer.start()?;
     submit(peer, "news", b"1")?;
     let write = || programs::run(location.command(peer, "write", &[]).env("XDG_STATE_HOME", peer.path()));
@@ -243,8 +235,7 @@ fn a_writer_begins_a_backup_on_another_disk_but_not_beneath_the_mount_point() ->
 #[test]
 fn a_pack_that_arrives_after_the_kill_of_its_writer_changes_no_count() -> anyhow::Result<()> {
     let location = Location::directory()?;
-    let peer = &Solo::prepare("first")?;
-    let _running = peer.start()?;
+    let peer = &Solo::launch("first")?;
     submit(peer, "news", b"1")?;
     location.back_up(peer, &[])?;
     let mut objects = location.read_all()?;
@@ -277,9 +268,7 @@ fn an_unchanged_network_adds_only_leases_to_a_directory_and_no_key_ever() -> any
 
 #[test]
 fn an_unchanged_network_adds_only_leases_to_a_locked_bucket_and_no_key_ever() -> anyhow::Result<()> {
-    if let Err(reason) = find_seaweedfs() {
-        skip!("an_unchanged_network_adds_only_leases_to_a_locked_bucket_and_no_key_ever", reason);
-    }
+    require!(find_seaweedfs());
     let location = Location::Bucket(S3Server::start()?);
     let Location::Bucket(server) = &location else { unreachable!() };
     server.create_locked_bucket(BUCKET)?;

@@ -14,8 +14,7 @@ const CURSOR: &str = "/v1/cursors/report";
 
 #[test]
 fn a_cursor_feeds_a_file_but_a_pipe_only_with_yes() -> anyhow::Result<()> {
-    let peer = &Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = &Solo::launch("office")?;
     // More lines than share one sync.
     let lines = write_numbered_lines(peer, 2_500, 8)?;
     run_script(peer, "sorcha-peer submit --register sales --each-line lines.txt")?.ok()?;
@@ -36,8 +35,7 @@ fn a_cursor_feeds_a_file_but_a_pipe_only_with_yes() -> anyhow::Result<()> {
 
 #[test]
 fn a_cursor_stops_at_a_gap_until_it_is_told_to_skip_it() -> anyhow::Result<()> {
-    let folder = tempfile::tempdir()?;
-    let clock = Clock::make(folder.path())?;
+    let clock = Clock::new()?;
     let [office, till] = network(["office", "till"])?.map(|peer| peer.with_clock(&clock));
     let peers = [&office, &till];
     configure(&peers, "retention: {bytes: 1Mi}\n")?;
@@ -65,8 +63,7 @@ fn a_cursor_stops_at_a_gap_until_it_is_told_to_skip_it() -> anyhow::Result<()> {
 
 #[test]
 fn a_cursor_acknowledges_nothing_into_a_closed_output() -> anyhow::Result<()> {
-    let peer = &Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = &Solo::launch("office")?;
     submit(peer, "sales", b"tea")?;
     for output in [">&-", "> /dev/null"] {
         ensure_ends(peer, &format!("{TAIL} {output}"), 4, "closed or /dev/null")?;
@@ -77,8 +74,7 @@ fn a_cursor_acknowledges_nothing_into_a_closed_output() -> anyhow::Result<()> {
 
 #[test]
 fn a_number_that_is_no_position_is_refused_and_creates_no_cursor() -> anyhow::Result<()> {
-    let peer = &Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = &Solo::launch("office")?;
     submit(peer, "sales", b"tea")?;
     for number in ["7", "1800000000000", "99999999999999999"] {
         ensure_ends(peer, &format!("{TAIL} --from {number} > sales"), 2, "is no position")?;
@@ -122,8 +118,7 @@ fn an_application_is_shown_no_count_of_what_it_may_not_read() -> anyhow::Result<
 
 #[test]
 fn a_cursor_stops_before_a_body_that_the_file_would_get_in_part() -> anyhow::Result<()> {
-    let peer = &Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = &Solo::launch("office")?;
     let long = "x".repeat(61);
     submit(peer, "sales", b"tea")?;
     submit(peer, "sales", long.as_bytes())?;
@@ -137,8 +132,7 @@ fn a_cursor_stops_before_a_body_that_the_file_would_get_in_part() -> anyhow::Res
 
 #[test]
 fn an_export_refuses_the_name_of_a_register_as_a_text() -> anyhow::Result<()> {
-    let peer = &Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = &Solo::launch("office")?;
     submit(peer, "sales", b"tea")?;
     submit(peer, "notes", b"sales are up")?;
     ensure_ends(peer, "sorcha-peer export sales", 4, "--register sales")?;

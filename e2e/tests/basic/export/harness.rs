@@ -38,7 +38,7 @@ pub(super) fn ensure_ends(peer: &Solo, script: &str, code: i32, expected: &str) 
 /// The lines that `export` writes with these options.
 pub(super) fn export(peer: &Solo, options: &str) -> anyhow::Result<Vec<Value>> {
     let output = run_script(peer, &format!("sorcha-peer export {options}"))?.ok()?;
-    Ok(output.text().lines().map(serde_json::from_str).collect::<Result<_, _>>()?)
+    output.json_lines()
 }
 
 /// The bodies that `export` writes with these options.

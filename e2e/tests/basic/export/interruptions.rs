@@ -114,8 +114,7 @@ fn an_export_fails_if_what_it_has_written_is_erased_before_it_reconnects() -> an
 
 #[test]
 fn an_export_that_retention_overtakes_has_whole_lines_and_fails() -> anyhow::Result<()> {
-    let folder = tempfile::tempdir()?;
-    let clock = Clock::make(folder.path())?;
+    let clock = Clock::new()?;
     let [office, till] = network(["office", "till"])?.map(|peer| peer.with_clock(&clock));
     let peers = [&office, &till];
     configure(&peers, "retention: {bytes: 1Mi}\n")?;
@@ -139,8 +138,7 @@ fn an_export_that_retention_overtakes_has_whole_lines_and_fails() -> anyhow::Res
 
 #[test]
 fn a_key_whose_transaction_is_deleted_is_refused_but_a_file_still_resumes() -> anyhow::Result<()> {
-    let folder = tempfile::tempdir()?;
-    let clock = Clock::make(folder.path())?;
+    let clock = Clock::new()?;
     let [office, till] = network(["office", "till"])?.map(|peer| peer.with_clock(&clock));
     let peers = [&office, &till];
     configure(&peers, "retention: {bytes: 1Mi}\n")?;

@@ -15,8 +15,7 @@ const SUBMIT: &str = "sorcha-peer submit --register prices --each-line";
 
 #[test]
 fn equal_lines_stay_and_the_same_file_is_submitted_once_however_it_is_saved() -> anyhow::Result<()> {
-    let peer = &Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = &Solo::launch("office")?;
     let text = "tea;3\ntea;3\n\ncaf\u{e9};4\n";
     std::fs::write(peer.path().join("unix.csv"), text)?;
     std::fs::write(peer.path().join("excel.csv"), format!("\u{feff}{}\r\n", text.replace('\n', "\r\n")))?;
@@ -44,8 +43,7 @@ fn equal_lines_stay_and_the_same_file_is_submitted_once_however_it_is_saved() ->
 
 #[test]
 fn equal_input_from_a_pipe_is_new_in_each_run_unless_it_has_a_key() -> anyhow::Result<()> {
-    let peer = &Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = &Solo::launch("office")?;
     let piped = format!("printf 'coffee\\ntea\\n' | {SUBMIT} -");
     for _ in 0..2 {
         assert_eq!(run_script(peer, &piped)?.ok()?.text(), "submitted 2 transactions\n");
@@ -60,8 +58,7 @@ fn equal_input_from_a_pipe_is_new_in_each_run_unless_it_has_a_key() -> anyhow::R
 
 #[test]
 fn lines_that_are_checked_as_json_get_that_type() -> anyhow::Result<()> {
-    let peer = &Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = &Solo::launch("office")?;
     run_script(peer, &format!("printf '{{}}\\n{{\\n' | {SUBMIT} - --yes"))?.ok()?;
     run_script(peer, &format!("echo '{{}}' | {SUBMIT} - --header Content-Type:application/ld+json"))?.ok()?;
     let types: Vec<_> =
@@ -72,12 +69,8 @@ fn lines_that_are_checked_as_json_get_that_type() -> anyhow::Result<()> {
 
 #[test]
 fn a_file_that_an_earlier_release_has_half_submitted_is_stored_once() -> anyhow::Result<()> {
-    let released = released_programs!(
-        "a_file_that_an_earlier_release_has_half_submitted_is_stored_once",
-        Release::Fifth
-    );
-    let peer = &Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let released = released_programs!(Release::Latest);
+    let peer = &Solo::launch("office")?;
     std::fs::write(peer.path().join("prices.jsonl"), "[1]\n[2]\n")?;
     let earlier = SUBMIT.replace("sorcha-peer", &released.peer.display().to_string());
     ensure_ends(peer, &format!("{earlier} prices.jsonl --ack 1 --wait 100ms"), 5, "line 1 is accepted")?;
@@ -88,8 +81,7 @@ fn a_file_that_an_earlier_release_has_half_submitted_is_stored_once() -> anyhow:
 
 #[test]
 fn empty_rows_are_skipped_and_a_missing_or_mistyped_register_is_refused() -> anyhow::Result<()> {
-    let peer = &Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = &Solo::launch("office")?;
     std::fs::write(peer.path().join("rows.CSV"), "{tea};;3\r\n;;\r\n\"\",\"\"\r\n")?;
     for register in ["prices", "prices-eu", "prices-us", "till1", "till2"] {
         let script = format!("sorcha-peer submit --register {register} --each-line rows.CSV");
@@ -102,8 +94,7 @@ fn empty_rows_are_skipped_and_a_missing_or_mistyped_register_is_refused() -> any
 
 #[test]
 fn a_bad_line_is_named_and_nothing_is_submitted() -> anyhow::Result<()> {
-    let peer = &Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = &Solo::launch("office")?;
     let files: [(&str, &[u8], &str); 5] = [
         (
             "cells.csv",
@@ -170,8 +161,7 @@ fn an_application_submits_at_its_rate_and_exports_only_what_it_may_read() -> any
 
 #[test]
 fn a_failed_writer_or_an_unset_variable_submits_nothing() -> anyhow::Result<()> {
-    let peer = &Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = &Solo::launch("office")?;
     let submit = "sorcha-peer submit - --register prices --idempotency-key";
     ensure_ends(peer, &format!("false | {submit} sale-1"), 4, "standard input is empty")?;
     ensure_ends(peer, &format!("printf tea | {submit} \"$UNSET\""), 2, "the key is empty")?;
@@ -182,8 +172,7 @@ fn a_failed_writer_or_an_unset_variable_submits_nothing() -> anyhow::Result<()> 
 
 #[test]
 fn a_key_from_a_file_with_windows_line_ends_is_the_same_key() -> anyhow::Result<()> {
-    let peer = &Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = &Solo::launch("office")?;
     for key in ["sale-1", "sale-1\r", " sale-1 "] {
         peer.cli(&["submit", "--text", "tea", "--register", "prices", "--idempotency-key", key])?.ok()?;
     }
@@ -193,8 +182,7 @@ fn a_key_from_a_file_with_windows_line_ends_is_the_same_key() -> anyhow::Result<
 
 #[test]
 fn a_file_that_grows_is_continued_under_its_key() -> anyhow::Result<()> {
-    let peer = &Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = &Solo::launch("office")?;
     let submit = "sorcha-peer submit --register prices --each-line day.txt --idempotency-key monday";
     run_script(peer, &format!("echo tea > day.txt && {submit} && echo milk >> day.txt && {submit}"))?.ok()?;
     ensure!(export_texts(peer, "")? == ["tea", "milk"]);
@@ -203,8 +191,7 @@ fn a_file_that_grows_is_continued_under_its_key() -> anyhow::Result<()> {
 
 #[test]
 fn a_key_with_other_lines_is_refused_and_nothing_is_stored_twice() -> anyhow::Result<()> {
-    let peer = &Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = &Solo::launch("office")?;
     let submit = |lines: &str| format!("printf '{lines}' | {SUBMIT} - --idempotency-key monday");
     run_script(peer, &submit("tea\\nrum\\n"))?.ok()?;
     ensure_ends(peer, &submit("gin\\nrum\\n"), 4, "'monday' had other content at line 1")?;

@@ -53,8 +53,7 @@ fn bodies_and_headers_reach_another_network_unchanged_also_through_powershell() 
 
 #[test]
 fn private_lines_reach_only_private_registers_and_erased_ones_stay_erased() -> anyhow::Result<()> {
-    let peer = &Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = &Solo::launch("office")?;
     for name in [WAGES, ARCHIVE] {
         run_register_command(peer, &["create", name, "--members", "office"])?;
     }
@@ -95,8 +94,7 @@ fn private_lines_reach_only_private_registers_and_erased_ones_stay_erased() -> a
 
 #[test]
 fn an_import_names_a_bad_line_and_makes_a_second_copy_only_with_yes() -> anyhow::Result<()> {
-    let peer = &Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = &Solo::launch("office")?;
     submit(peer, "orders", b"first")?;
     submit(peer, "orders", b"second")?;
     for (source, expected) in [
@@ -121,7 +119,7 @@ fn an_import_names_a_bad_line_and_makes_a_second_copy_only_with_yes() -> anyhow:
 
 #[test]
 fn lines_are_submitted_to_and_exported_from_a_released_peer() -> anyhow::Result<()> {
-    let released = released_programs!("lines_are_submitted_to_and_exported_from_a_released_peer");
+    let released = released_programs!();
     let peer = &Solo::prepare("office")?.by(&released.peer);
     let _running = peer.start()?;
     let lines = write_numbered_lines(peer, 200, 8)?;

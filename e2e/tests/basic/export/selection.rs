@@ -11,8 +11,7 @@ use super::harness::{ensure_ends, export, export_texts, run_script, write_number
 
 #[test]
 fn slips_that_would_skip_or_repeat_everything_are_named() -> anyhow::Result<()> {
-    let peer = &Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = &Solo::launch("office")?;
     submit(peer, "orders", b"first")?;
     let tail = "sorcha-peer tail --no-follow --raw >> read.txt --cursor";
     ensure_ends(peer, &format!("{tail} \"$UNSET\""), 2, "the name is empty")?;
@@ -24,8 +23,7 @@ fn slips_that_would_skip_or_repeat_everything_are_named() -> anyhow::Result<()> 
 
 #[test]
 fn times_are_those_of_publication_also_at_a_peer_that_has_received_everything_late() -> anyhow::Result<()> {
-    let folder = tempfile::tempdir()?;
-    let clock = Clock::make(folder.path())?;
+    let clock = Clock::new()?;
     let [office, late] = network(["office", "late"])?.map(|peer| peer.with_clock(&clock));
     let office = &office;
     let late = &late;
@@ -76,8 +74,7 @@ fn an_export_at_a_peer_without_its_network_fails_unless_that_is_allowed() -> any
 
 #[test]
 fn an_export_of_a_short_or_mistyped_name_fails_and_writes_nothing() -> anyhow::Result<()> {
-    let peer = &Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = &Solo::launch("office")?;
     submit(peer, "orders", b"order")?;
     peer.cli(&["register", "create", "sales.berlin"])?.ok()?;
     for (options, hint) in [
@@ -100,8 +97,7 @@ fn an_export_of_a_short_or_mistyped_name_fails_and_writes_nothing() -> anyhow::R
 
 #[test]
 fn a_pattern_without_quotes_or_in_the_place_of_a_name_gets_a_hint() -> anyhow::Result<()> {
-    let peer = &Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = &Solo::launch("office")?;
     for register in ["sales.berlin", "news", "odd*"] {
         submit(peer, register, register.as_bytes())?;
     }
@@ -130,8 +126,7 @@ fn a_pattern_without_quotes_or_in_the_place_of_a_name_gets_a_hint() -> anyhow::R
 
 #[test]
 fn an_export_has_the_transactions_that_a_search_finds() -> anyhow::Result<()> {
-    let peer = &Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = &Solo::launch("office")?;
     submit(peer, "orders&header=batch:b1", br#"{"order":1001,"customer":"Zo\u00eb"}"#)?;
     submit(peer, "orders&header=batch:b1&header=order-id:1001", b"refund")?;
     submit(peer, "orders&header=batch:b2", b"order 1002")?;
@@ -147,7 +142,7 @@ fn an_export_has_the_transactions_that_a_search_finds() -> anyhow::Result<()> {
         ("--header batch:B1", 0),
     ] {
         let found = run_script(peer, &format!("sorcha-peer search -o json --oldest-first {terms}"))?.ok()?;
-        let found: Vec<Value> = found.text().lines().map(serde_json::from_str).collect::<Result<_, _>>()?;
+        let found = found.json_lines()?;
         let found: Vec<&Value> = found.iter().map(|line| &line["transaction"]["id"]).collect();
         let exported = export(peer, terms)?;
         let exported: Vec<&Value> = exported.iter().map(|line| &line["id"]).collect();

@@ -4,7 +4,7 @@ use anyhow::{Context as _, ensure};
 use http::Method;
 use sorcha_e2e::load::submit_many;
 use sorcha_e2e::small_disk::SmallDisk;
-use sorcha_e2e::{plain, skip, wait};
+use sorcha_e2e::{plain, require, wait};
 
 use crate::failover::group::{Consumer, Group, STEP_MAX, ids};
 
@@ -89,9 +89,7 @@ fn a_cursor_and_its_parked_transaction_survive_the_loss_of_every_disk_one_after_
 fn a_peer_with_a_full_disk_leaves_its_cursor_to_another_and_serves_again_later() -> anyhow::Result<()> {
     let group = Group::prepare()?;
     std::fs::create_dir_all(group.peers[0].state())?;
-    let Some(disk) = SmallDisk::mount(&group.peers[0].state(), 24) else {
-        skip!("a_peer_with_a_full_disk_leaves_its_cursor_to_another", "mounting a tmpfs needs root");
-    };
+    let disk = require!(SmallDisk::mount(&group.peers[0].state(), 24));
     let _running = group.start()?;
     let mut consumer = Consumer { group: &group, peer: 0 };
     let take_over = "/v1/cursors/c/take?takeOver=true&wait=50ms";

@@ -48,14 +48,14 @@ fn pass_cursor_both_ways(caller: &mut Caller) -> anyhow::Result<()> {
 
 #[test]
 fn a_cursor_passes_between_the_latest_release_and_today_in_both_directions() -> anyhow::Result<()> {
-    let released = released_programs!("a_cursor_passes_between_the_latest_release_and_today");
+    let released = released_programs!();
     let mut caller = Caller::start_in(Group::prepare()?.with_first_peer_by(&released.peer), Api::Port)?;
     pass_cursor_both_ways(&mut caller)
 }
 
 #[test]
 fn a_cursor_of_a_release_gets_the_backlog_of_an_added_register() -> anyhow::Result<()> {
-    let released = released_programs!("a_cursor_of_a_release_gets_the_backlog");
+    let released = released_programs!();
     let mut caller = Caller::start_in(Group::prepare()?.with_first_peer_by(&released.peer), Api::Port)?;
     take_over(&mut caller, 0)?;
     let published = caller.publish(&["orders", "refunds", "orders"])?;

@@ -5,9 +5,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use sorcha_e2e::lab::{self, Host, Lab};
+use sorcha_e2e::lab::{self, Host};
 use sorcha_e2e::peer::Solo;
-use sorcha_e2e::{programs, skip};
+use sorcha_e2e::{lab_or_skip, needs, programs, require};
 
 use crate::machines::SOON;
 
@@ -34,10 +34,7 @@ fn forward_slowly(host: &Host) -> anyhow::Result<()> {
 
 #[test]
 fn a_service_name_is_found_at_a_slow_company_server_beside_a_fast_public_one() -> anyhow::Result<()> {
-    if let Some(reason) = lab::lacks(&["dnsmasq"]) {
-        skip!("machines::dns", reason);
-    }
-    let lab = Lab::new()?;
+    let lab = lab_or_skip!("dnsmasq");
     let public = lab.public.host()?;
     let office_host = lab.public.host()?;
     let shop_host = lab.public.host()?;
@@ -93,9 +90,7 @@ openssl req -x509 -config openssl.cnf -extensions ca -newkey ec -pkeyopt ec_para
 
 #[test]
 fn a_ca_whose_names_repeat_a_type_issues_certificates_that_peers_and_openssl_accept() -> anyhow::Result<()> {
-    if let Err(reason) = sorcha_e2e::needs::program("openssl") {
-        skip!("machines::ca", reason);
-    }
+    require!(needs::program("openssl"));
     for (subject, permitted) in [
         ("/CN=Peers", "0.DC = com\n1.DC = example"),
         ("/DC=com/DC=example/CN=Peers", ""),

@@ -5,11 +5,11 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context as _, ensure};
-use sorcha_e2e::lab::{self, Host, Lab};
+use sorcha_e2e::lab::Host;
 use sorcha_e2e::peer_program::PeerProgram;
 use sorcha_e2e::process::{Log, Process};
 use sorcha_e2e::programs::{self, ProgramOutput};
-use sorcha_e2e::{skip, wait};
+use sorcha_e2e::{lab_or_skip, needs, require, wait};
 
 use crate::machines::SOON;
 
@@ -56,9 +56,7 @@ fn init_keeps_the_roster_of_an_earlier_network_and_warns() -> anyhow::Result<()>
 
 #[test]
 fn every_new_name_is_synced_with_its_directory() -> anyhow::Result<()> {
-    if let Err(reason) = sorcha_e2e::needs::program("strace") {
-        skip!("machines::synced", reason);
-    }
+    require!(needs::program("strace"));
     let directory = tempfile::tempdir()?;
     let top = directory.path().canonicalize()?;
     init(&top, "strace -f -y -o calls -e status=successful -e trace=/^mkdir,/^rename,fsync", "192.0.2.7")?;
@@ -157,10 +155,7 @@ fn status(host: &Host, format: &str) -> Option<ProgramOutput> {
 
 #[test]
 fn a_machine_joins_again_in_one_command_and_loses_nothing() -> anyhow::Result<()> {
-    if let Some(reason) = lab::lacks(&[]) {
-        skip!("machines::replace", reason);
-    }
-    let lab = Lab::new()?;
+    let lab = lab_or_skip!();
     let office_host = lab.public.host()?;
     let shop_host = lab.public.host()?;
     let public = office_host.ipv4.to_string();
@@ -220,10 +215,7 @@ fn a_machine_joins_again_in_one_command_and_loses_nothing() -> anyhow::Result<()
 #[test]
 fn the_status_shows_failing_addresses_of_the_invitation_only_without_a_link() -> anyhow::Result<()> {
     const OFFICE_LAN: &str = "192.168.77.2:7450";
-    if let Some(reason) = lab::lacks(&[]) {
-        skip!("machines::status", reason);
-    }
-    let lab = Lab::new()?;
+    let lab = lab_or_skip!();
     let office_host = lab.public.host()?;
     let shop_host = lab.public.host()?;
     let public = office_host.ipv4.to_string();

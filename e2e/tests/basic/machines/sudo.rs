@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::ensure;
 use sorcha_e2e::peer::Solo;
-use sorcha_e2e::{programs, skip, store_files};
+use sorcha_e2e::{needs, programs, require, store_files};
 
 /// The user `nobody`.
 const SERVICE: u32 = 65_534;
@@ -39,9 +39,7 @@ fn store(command: &str, peer: &Solo) -> anyhow::Result<()> {
 
 #[test]
 fn what_root_adds_to_the_backup_of_a_user_belongs_to_that_user() -> anyhow::Result<()> {
-    if let Err(reason) = sorcha_e2e::needs::root() {
-        skip!("machines::sudo", reason);
-    }
+    require!(needs::root());
     let peer = Solo::prepare("alice")?;
     let backup = peer.path().join("backup");
     std::fs::create_dir(&backup)?;
@@ -54,9 +52,7 @@ fn what_root_adds_to_the_backup_of_a_user_belongs_to_that_user() -> anyhow::Resu
 
 #[test]
 fn files_that_root_writes_for_a_peer_belong_to_the_peers_user() -> anyhow::Result<()> {
-    if let Err(reason) = sorcha_e2e::needs::root() {
-        skip!("machines::sudo", reason);
-    }
+    require!(needs::root());
     let peer = peer_of_service()?;
     for command in ["check", "stats", "repair"] {
         // A backup need not have it.
@@ -87,9 +83,7 @@ fn files_that_root_writes_for_a_peer_belong_to_the_peers_user() -> anyhow::Resul
 
 #[test]
 fn the_peers_user_gets_neither_the_key_of_a_ca_nor_the_target_of_a_link() -> anyhow::Result<()> {
-    if let Err(reason) = sorcha_e2e::needs::root() {
-        skip!("machines::sudo_keeps", reason);
-    }
+    require!(needs::root());
     let peer = peer_of_service()?;
     peer.create_ca("state/ca")?;
     ensure!(peer.state().join("ca/ca.key").metadata()?.uid() == 0);
@@ -105,9 +99,7 @@ fn the_peers_user_gets_neither_the_key_of_a_ca_nor_the_target_of_a_link() -> any
 
 #[test]
 fn a_check_under_sudo_names_the_files_that_the_peers_user_cannot_open() -> anyhow::Result<()> {
-    if let Err(reason) = sorcha_e2e::needs::root() {
-        skip!("machines::sudo_check", reason);
-    }
+    require!(needs::root());
     let peer = peer_of_service()?;
     let check =
         || programs::run(programs::command("sorcha-peer").args(["config", "check"]).arg(peer.config_file()));

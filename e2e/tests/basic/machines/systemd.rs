@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::{Context as _, ensure};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::process::{Log, Process};
-use sorcha_e2e::{programs, skip};
+use sorcha_e2e::{needs, programs, require};
 
 use crate::machines::SOON;
 
@@ -46,9 +46,7 @@ fn a_socket_in_the_abstract_namespace_learns_of_the_start_and_of_a_long_shutdown
 
 #[test]
 fn a_slow_opening_of_the_store_asks_for_more_time_again_and_again() -> anyhow::Result<()> {
-    if let Err(reason) = sorcha_e2e::needs::program("strace") {
-        skip!("machines::slow_start", reason);
-    }
+    require!(needs::program("strace"));
     let peer = Solo::prepare("alice")?;
     let path = peer.path().join("notify");
     let socket = UnixDatagram::bind(&path)?;

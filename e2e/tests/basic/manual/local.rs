@@ -6,7 +6,7 @@ use anyhow::{Context as _, ensure};
 use sorcha_e2e::cluster::clone;
 use sorcha_e2e::network::Network;
 use sorcha_e2e::office::SOON;
-use sorcha_e2e::{needs, programs, skip, wait};
+use sorcha_e2e::{needs, programs, require, wait};
 
 use super::coverage::is_covered_elsewhere;
 use super::page::Page;
@@ -66,9 +66,7 @@ fn follow(page: &Page) -> anyhow::Result<String> {
 
 #[test]
 fn the_readme_sends_transactions_from_the_first_peer_to_the_last() -> anyhow::Result<()> {
-    if let Err(reason) = needs::program("curl") {
-        skip!("manual::readme", reason);
-    }
+    require!(needs::program("curl"));
     let output = follow(&Page::read("README.md")?)?;
     ensure!(output.contains("hello\n") && output.contains("hello again\n"), "{output}");
     Ok(())
@@ -76,9 +74,7 @@ fn the_readme_sends_transactions_from_the_first_peer_to_the_last() -> anyhow::Re
 
 #[test]
 fn the_local_tutorial_ends_with_a_working_application() -> anyhow::Result<()> {
-    if let Err(reason) = needs::program("python3") {
-        skip!("manual::local", reason);
-    }
+    require!(needs::program("python3"));
     let page = Page::read("docs/start/local-mode.md")?;
     assert_eq!(follow(&page)?, page.final_output);
     Ok(())

@@ -136,7 +136,7 @@ fn a_shop_that_was_removed_by_mistake_brings_what_it_confirmed_when_it_is_added_
 
 #[test]
 fn a_removal_waits_and_ends_with_an_owner_or_a_member_of_the_release() -> anyhow::Result<()> {
-    let released = released_programs!("a_removal_waits_and_ends_with_an_owner_or_a_member_of_the_release");
+    let released = released_programs!();
     let today = sorcha_e2e::programs::directory().join("sorcha-peer");
     for (owner, member) in [(&released.peer, &today), (&today, &released.peer)] {
         let [office, shop, laptop] = network(["office", "shop", "laptop"])?;

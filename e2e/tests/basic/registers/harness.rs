@@ -55,7 +55,7 @@ fn tail(peer: &Solo, name: &str, args: &[&str]) -> anyhow::Result<Vec<Value>> {
     let is_about_membership =
         |line: &str| line.contains("knows no private register") || line.contains("gets no new transactions");
     ensure!(output.err.lines().all(is_about_membership), "{name} at {}: {}", peer.uri(), output.err);
-    Ok(output.text().lines().map(serde_json::from_str).collect::<Result<_, _>>()?)
+    output.json_lines()
 }
 
 /// Waits until a subscriber of a register has got exactly these transactions, and returns them in the order

@@ -5,18 +5,18 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
 use serde_json::json;
 use sorcha_e2e::client::{SOON, await_answer_within, create_open, get, metric_sum, submit};
+use sorcha_e2e::files::files_below;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::{bootstrap, network, start_linked};
 use sorcha_e2e::plain::Connection;
-use sorcha_e2e::process::Process;
+use sorcha_e2e::process::{Process, memory_bytes};
 use sorcha_e2e::random::noise;
 use sorcha_e2e::{figure, wait};
 
 use crate::registers::harness::{ORDERS, create};
-use crate::registers::search::files_below;
 
 /// Requests under way at a time: enough to share commits.
 const CONNECTIONS: usize = 32;
@@ -103,7 +103,7 @@ fn a_peer_with_one_of_a_hundred_registers_uses_little_disk_and_traffic() -> anyh
         "1 of {REGISTERS} registers with {each} bodies of {BODY_BYTES} bytes each; stored, traffic, directory: \
          {of_partial:?} of {of_full:?} bytes, {percents:.2?} %"
     );
-    figure("partial peer", &text)?;
+    figure(&text)?;
     ensure!(percents.into_iter().zip(percents_max).all(|(percent, max)| percent <= max), "{text}");
     Ok(())
 }
@@ -116,9 +116,7 @@ fn holder_sets(count: usize) -> Vec<Vec<usize>> {
 }
 
 fn peak_memory_bytes(peer: &Process) -> anyhow::Result<u64> {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", peer.pid()))?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).context("no VmHWM")?;
-    Ok(line.trim_end_matches("kB").trim().parse::<u64>()? * 1024)
+    memory_bytes(peer.pid(), "VmHWM")
 }
 
 #[test]
@@ -137,7 +135,7 @@ fn a_peer_that_catches_up_on_the_largest_bodies_stays_within_its_documented_memo
     })?;
     let peak_mib = peak_memory_bytes(&running)? / MIB;
     ensure!(peak_mib <= 256, "the peer took {peak_mib} MiB");
-    figure("large bodies", &format!("the receiving peer took {peak_mib} MiB"))
+    figure(&format!("the receiving peer took {peak_mib} MiB"))
 }
 
 #[test]
@@ -174,7 +172,7 @@ fn many_registers_in_many_holder_sets_take_little_memory() -> anyhow::Result<()>
         began.elapsed(),
         peaks.iter().map(|bytes| bytes.div_ceil(MIB)).collect::<Vec<_>>()
     );
-    figure("many registers", &text)?;
+    figure(&text)?;
     ensure!(peaks.iter().all(|bytes| *bytes <= quick_or_full(300, 100) * MIB), "{text}");
     Ok(())
 }
@@ -212,7 +210,7 @@ fn a_private_register_is_about_as_fast_as_an_open_one() -> anyhow::Result<()> {
         "bodies of {BODY_BYTES} bytes to five peers, median of {rounds} rounds of {count}: \
          {private:.0} a second in a private register, {open:.0} in an open one, {percent:.0} %"
     );
-    figure("private rate", &text)?;
+    figure(&text)?;
     ensure!(percent >= percent_min, "{text}");
     Ok(())
 }

@@ -258,8 +258,7 @@ fn the_short_name_of_a_private_register_is_open_only_if_the_settings_list_it() -
 
 #[test]
 fn tail_warns_when_a_name_is_no_private_register() -> anyhow::Result<()> {
-    let peer = &Solo::prepare("owner")?;
-    let _running = peer.start()?;
+    let peer = &Solo::launch("owner")?;
     create(peer, ORDERS, &[peer])?;
     let warnings = |label| anyhow::Ok(peer.cli(&["tail", "--no-follow", "--register", label])?.ok()?.err);
     for label in ["solo.test/oders", "solo.tset/orders", "'solo.test/orders'", "orders"] {
@@ -276,8 +275,7 @@ fn tail_warns_when_a_name_is_no_private_register() -> anyhow::Result<()> {
 
 #[test]
 fn an_idle_worker_is_warned_of_a_short_or_mistyped_name() -> anyhow::Result<()> {
-    let peer = &Solo::prepare("owner")?;
-    let _running = peer.start()?;
+    let peer = &Solo::launch("owner")?;
     create(peer, ORDERS, &[peer])?;
     for (at, (label, is_warned)) in
         [("orders", true), ("solo.test/oders", true), (ORDERS, false), ("news", false)]
@@ -294,8 +292,7 @@ fn an_idle_worker_is_warned_of_a_short_or_mistyped_name() -> anyhow::Result<()> 
 
 #[test]
 fn a_second_question_mark_in_the_url_creates_no_register() -> anyhow::Result<()> {
-    let peer = &Solo::prepare("till")?;
-    let _running = peer.start()?;
+    let peer = &Solo::launch("till")?;
     ensure_refused(&try_submit(peer, "news?ack=2", b"news")?, 409, "knows no register 'news?ack=2'")?;
     submit(peer, "why?", b"news").map(drop)
 }

@@ -57,8 +57,7 @@ fn a_submission_that_must_be_private_is_refused_under_any_other_label() -> anyho
 
 #[test]
 fn a_retry_succeeds_after_an_erasure_and_a_reused_key_is_refused() -> anyhow::Result<()> {
-    let peer = &Solo::prepare("owner")?;
-    let _running = peer.start()?;
+    let peer = &Solo::launch("owner")?;
     post(peer, OPEN_ROUTE, "news", "open")?;
     create(peer, ORDERS, &[peer])?;
     let id = id_of(&post(peer, OPEN_ROUTE, ORDERS, "private")?.json())?;

@@ -13,7 +13,7 @@ const PRIVATE: &str = "solo.test/terms-of-the-deal";
 
 #[test]
 fn a_released_peer_exchanges_open_registers_and_is_sent_nothing_private() -> anyhow::Result<()> {
-    let released = released_programs!("a_released_peer_exchanges_open_registers_and_is_sent_nothing_private");
+    let released = released_programs!();
     let [owner, member, old] = network(["owner", "member", "old"])?;
     let owner = &owner;
     let member = &member;
@@ -62,7 +62,7 @@ fn a_released_peer_exchanges_open_registers_and_is_sent_nothing_private() -> any
 
 #[test]
 fn a_partial_peer_works_beside_a_released_one() -> anyhow::Result<()> {
-    let released = released_programs!("a_partial_peer_works_beside_a_released_one");
+    let released = released_programs!();
     let [full, partial, old] = network(["full", "partial", "old"])?;
     let full = &full;
     let partial = &partial;

@@ -59,7 +59,7 @@ fn all_know_of_a_removal_in_seconds_and_the_removed_member_gets_nothing_later() 
     await_in_order(removed, ORDERS, &earlier)?;
     let status = get(removed, "/v1/status")?;
     ensure!(status["registers"]["removed"] == 1 && status["registers"]["held"] == 0, "{status}");
-    figure("removal", &format!("all members knew after {took:.2?}"))
+    figure(&format!("all members knew after {took:.2?}"))
 }
 
 /// Three members of a register, and the id of a transaction that the last one published and all hold.

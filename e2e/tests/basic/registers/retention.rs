@@ -49,8 +49,7 @@ fn a_member_that_was_off_neither_keeps_nor_brings_back_expired_transactions() ->
 #[test]
 fn a_till_deletes_what_the_office_holds_and_fetches_only_recent_sales_after_a_reinstallation()
 -> anyhow::Result<()> {
-    let folder = tempfile::tempdir()?;
-    let clock = Clock::make(folder.path())?;
+    let clock = Clock::new()?;
     let [office, till] = &network(["office", "till"])?.map(|peer| peer.with_clock(&clock));
     let configure_till =
         |age: &str| till.configure(&format!("{}retention: {{privateAge: {age}}}\n", bootstrap([office])));
@@ -107,8 +106,7 @@ fn the_loss_of_the_last_full_member_is_announced_and_reported() -> anyhow::Resul
 /// steady clock. This shows within seconds by which time it deletes.
 #[test]
 fn a_lone_peer_that_restarts_ten_days_ahead_expires_nothing() -> anyhow::Result<()> {
-    let folder = tempfile::tempdir()?;
-    let clock = Clock::make(folder.path())?;
+    let clock = Clock::new()?;
     let [office, shop] = network(["office", "shop"])?;
     let office = office.with_clock(&clock);
     configure(&[&office, &shop], "")?;

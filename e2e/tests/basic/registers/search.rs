@@ -1,12 +1,12 @@
 //! Searches a peer's files, memory and answers for the traces of one register.
 
 use std::collections::BTreeSet;
-use std::fs::{File, Metadata};
+use std::fs::File;
 use std::os::unix::fs::FileExt as _;
-use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use sorcha_e2e::client::SOON;
+use sorcha_e2e::files::files_below;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::plain;
 use sorcha_e2e::process::Process;
@@ -87,22 +87,6 @@ fn append_used_pages(all: &mut Vec<u8>, bytes: &[u8]) {
     for page in bytes.chunks(PAGE_BYTES).filter(|page| **page != [0; PAGE_BYTES]) {
         all.extend_from_slice(page);
     }
-}
-
-/// All regular files below a directory.
-pub(crate) fn files_below(directory: &Path) -> anyhow::Result<Vec<(PathBuf, Metadata)>> {
-    let mut files = Vec::new();
-    for entry in std::fs::read_dir(directory)? {
-        let entry = entry?;
-        // A running peer may have removed it.
-        let Ok(metadata) = entry.metadata() else { continue };
-        if metadata.is_dir() {
-            files.extend(files_below(&entry.path())?);
-        } else if metadata.is_file() {
-            files.push((entry.path(), metadata));
-        }
-    }
-    Ok(files)
 }
 
 /// The contents of a peer's state directory, and its log.

@@ -69,8 +69,7 @@ fn every_command_that_deletes_hides_or_grants_has_a_dry_run() -> anyhow::Result<
 
 #[test]
 fn tail_asks_before_it_takes_the_cursor_of_a_worker_and_peek_takes_nothing() -> anyhow::Result<()> {
-    let peer = Solo::prepare("alice")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("alice")?;
     for (register, body) in [("orders", "one"), ("news", "other"), ("orders", "two"), ("orders", "three")] {
         peer.cli(&["submit", "--register", register, "--text", body])?.ok()?;
     }
@@ -103,8 +102,7 @@ fn tail_asks_before_it_takes_the_cursor_of_a_worker_and_peek_takes_nothing() -> 
 
 #[test]
 fn a_cursor_whose_register_is_corrected_gets_the_waiting_transactions() -> anyhow::Result<()> {
-    let peer = Solo::prepare("alice")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("alice")?;
     for register in ["orders", "order"] {
         peer.cli(&["submit", "--register", register, "--text", register])?.ok()?;
     }
@@ -120,8 +118,7 @@ fn a_cursor_whose_register_is_corrected_gets_the_waiting_transactions() -> anyho
 
 #[test]
 fn a_dry_run_counts_what_a_cursor_would_skip_or_repeat_and_changes_nothing() -> anyhow::Result<()> {
-    let peer = Solo::prepare("alice")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("alice")?;
     let mut id = String::new();
     for body in ["one", "two", "three"] {
         id = id_of(&peer.submit(body)?.ok()?.json()?)?;

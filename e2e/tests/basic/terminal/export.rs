@@ -8,8 +8,7 @@ use super::screen::{answer, show};
 
 #[test]
 fn tail_names_export_once_where_it_cuts_a_body_and_only_to_a_person() -> anyhow::Result<()> {
-    let peer = Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("office")?;
     let tail = format!("sorcha-peer --api {} tail --no-follow -o json >/dev/null", peer.api());
     submit(&peer, "orders", "\u{e9}".repeat(60).as_bytes())?;
     assert_eq!(show(&tail)?, "");
@@ -24,8 +23,7 @@ fn tail_names_export_once_where_it_cuts_a_body_and_only_to_a_person() -> anyhow:
 
 #[test]
 fn an_export_without_import_is_questioned_on_a_terminal_and_refused_in_a_script() -> anyhow::Result<()> {
-    let peer = Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("office")?;
     run_register_command(&peer, &["create", "solo.test/wages", "--members", "office"])?;
     create_open(&[&peer], "copy")?;
     submit(&peer, "solo.test/wages", b"wage of Alice")?;

@@ -97,8 +97,7 @@ fn the_lists_of_metrics_fit() -> anyhow::Result<()> {
 
 #[test]
 fn open_registers_are_on_standard_output_and_aligned_despite_wide_characters() -> anyhow::Result<()> {
-    let peer = Solo::prepare("alice")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("alice")?;
     for register in ["注文書", "orders"] {
         peer.cli(&["submit", "--register", register, "--text", "a"])?.ok()?;
     }
@@ -109,8 +108,7 @@ fn open_registers_are_on_standard_output_and_aligned_despite_wide_characters() -
 
 #[test]
 fn an_advised_command_can_be_copied_whole() -> anyhow::Result<()> {
-    let peer = Solo::prepare("alice")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("alice")?;
     let program = format!("sorcha-peer --api {}", peer.api());
     let screen = show(&format!("{program} register create the-wages-of-all-offices"))?;
     let submit = format!("{program} submit --private --register solo.test/the-wages-of-all-offices");
@@ -149,8 +147,7 @@ fn the_banner_of_local_mode_has_each_peer_in_one_line() -> anyhow::Result<()> {
 
 #[test]
 fn a_body_sends_no_escape_code_to_a_terminal() -> anyhow::Result<()> {
-    let peer = Solo::prepare("alice")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("alice")?;
     let body = "größe\n\x1b[2J\u{9b}2J";
     let id = peer.cli(&["submit", "--text", body])?.ok()?.text().trim().to_owned();
     for command in [&format!("get {id}"), "tail --raw --no-follow", &format!("outbox export {id} -")] {
@@ -167,8 +164,7 @@ fn a_body_sends_no_escape_code_to_a_terminal() -> anyhow::Result<()> {
 
 #[test]
 fn tail_breaks_a_body_without_spaces() -> anyhow::Result<()> {
-    let peer = Solo::prepare("alice")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("alice")?;
     let header = format!("trace:{}", "x".repeat(200));
     peer.cli(&["submit", "--header", &header, "--text", &"\u{1}".repeat(60)])?.ok()?;
     check_fit(&show(&format!("sorcha-peer --api {} tail --no-follow", peer.api()))?)

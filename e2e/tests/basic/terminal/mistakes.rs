@@ -8,14 +8,13 @@ use sorcha_e2e::client::SOON;
 use sorcha_e2e::network::Network;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::{network, start_linked};
-use sorcha_e2e::{needs, programs, skip, wait};
+use sorcha_e2e::{needs, programs, require, wait};
 
 use super::screen::{show, start, unwrap_lines};
 
 #[test]
 fn a_command_for_private_registers_describes_an_open_one() -> anyhow::Result<()> {
-    let peer = Solo::prepare("alice")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("alice")?;
     peer.cli(&["submit", "--register", "orders", "--text", "a"])?.ok()?;
     for command in
         ["show orders", "show orders --erasures", "add orders bob", "set orders --retention-age 9d"]
@@ -45,8 +44,7 @@ fn the_end_of_a_peers_name_is_refused_with_the_whole_name() -> anyhow::Result<()
 
 #[test]
 fn tail_suggests_a_similar_register_and_keeps_waiting() -> anyhow::Result<()> {
-    let peer = Solo::prepare("alice")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("alice")?;
     peer.cli(&["submit", "--register", "orders", "--text", "a"])?.ok()?;
     let tail = format!("sorcha-peer --api {} tail", peer.api());
     let screen = show(&format!("{tail} --register orders --register news --no-follow"))?;
@@ -62,9 +60,7 @@ fn tail_suggests_a_similar_register_and_keeps_waiting() -> anyhow::Result<()> {
 
 #[test]
 fn status_advises_local_mode_after_it_has_stopped() -> anyhow::Result<()> {
-    if let Err(reason) = needs::root() {
-        skip!("status_advises_local_mode_after_it_has_stopped", reason);
-    }
+    require!(needs::root());
     let mut network = Network::start("demo", 1)?;
     let home = network.path().to_owned();
     std::os::unix::fs::symlink("state", home.join("sorcha"))?;
@@ -118,8 +114,7 @@ fn a_peer_that_was_never_seen_needs_a_confirmation() -> anyhow::Result<()> {
 
 #[test]
 fn the_refusal_of_a_mistyped_private_register_suggests_its_name() -> anyhow::Result<()> {
-    let peer = Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("office")?;
     peer.cli(&["register", "create", "wages"])?.ok()?;
     for line in [
         "register show NAME",

@@ -34,8 +34,7 @@ fn a_dry_run_gives_the_warnings_of_the_real_run() -> anyhow::Result<()> {
 
 #[test]
 fn a_very_short_retention_needs_a_confirmation() -> anyhow::Result<()> {
-    let peer = &Solo::prepare("owner")?;
-    let _running = peer.start()?;
+    let peer = &Solo::launch("owner")?;
     run_register_command(peer, &["create", "wages"])?;
     submit(peer, WAGES, b"Ann")?;
     let age_ms = || anyhow::Ok(get(peer, &format!("/v1/registers/{WAGES}"))?["retentionAgeMs"].clone());
@@ -102,8 +101,7 @@ fn a_dry_run_shows_the_effect_and_changes_nothing() -> anyhow::Result<()> {
 
 #[test]
 fn a_key_of_another_register_or_body_is_refused() -> anyhow::Result<()> {
-    let peer = Solo::prepare("shop")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("shop")?;
     let send = |register, text| {
         peer.cli(&["submit", "--register", register, "--text", text, "--idempotency-key", "1001"])
     };

@@ -10,10 +10,9 @@ use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
 use serde_json::{Value, json};
 use sorcha_e2e::cluster::{Cluster, ClusterNetwork, OPERATOR_NAMESPACE};
-use sorcha_e2e::{figure, wait};
+use sorcha_e2e::{figure, require, wait};
 
 use super::shop::Shop;
-use crate::{cluster_or_skip, node_or_skip};
 
 /// A change must reach the peers in this time. Left to itself, the kubelet takes a minute or more.
 const CHANGE_MAX: Duration = Duration::from_secs(20);
@@ -52,8 +51,7 @@ fn with_end(cluster: &Cluster, token: &str, end_unix_seconds: i64) -> anyhow::Re
 
 #[test]
 fn a_refusal_says_why_also_while_the_operator_is_down() -> anyhow::Result<()> {
-    let test = "a_refusal_says_why_also_while_the_operator_is_down";
-    let cluster = node_or_skip!(test);
+    let cluster = require!(Cluster::own());
     cluster.install()?;
     let network = ClusterNetwork::new(cluster, "refusals")?;
     let shop = Shop::prepare(&network)?;
@@ -64,7 +62,7 @@ fn a_refusal_says_why_also_while_the_operator_is_down() -> anyhow::Result<()> {
     let pods = network.pods()?;
     network.change(&json!({"applications": [shop.application(&["orders"])]}))?;
     let took = await_answer(&shop, &["refunds"], "may not")?;
-    figure(test, &format!("a withdrawn right is refused after {:.1} s", took.as_secs_f64()))?;
+    figure(&format!("a withdrawn right is refused after {:.1} s", took.as_secs_f64()))?;
     ensure!(network.pods()? == pods, "a change of rights has replaced pods");
 
     let audience = format!("sorcha.org/{}/refusals", network.namespace);
@@ -90,7 +88,7 @@ fn a_refusal_says_why_also_while_the_operator_is_down() -> anyhow::Result<()> {
         cases.iter().try_for_each(|(register, token, text)| {
             let answer = shop.exec(&["submit", register, token])?;
             ensure!(answer.contains(text), "{when}, the answer lacks '{text}': {answer}");
-            figure(test, &format!("{when}: {answer}"))
+            figure(&format!("{when}: {answer}"))
         })
     };
     check_all("with the operator")?;
@@ -121,8 +119,7 @@ fn a_refusal_says_why_also_while_the_operator_is_down() -> anyhow::Result<()> {
 
 #[test]
 fn a_token_and_the_root_are_replaced_without_a_restart_of_peers() -> anyhow::Result<()> {
-    let test = "a_token_and_the_root_are_replaced_without_a_restart_of_peers";
-    let cluster = node_or_skip!(test);
+    let cluster = require!(Cluster::own());
     cluster.install()?;
     let network = ClusterNetwork::new(cluster, "replacing")?;
     let shop = Shop::prepare(&network)?;
@@ -139,7 +136,7 @@ fn a_token_and_the_root_are_replaced_without_a_restart_of_peers() -> anyhow::Res
         let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "till"}, "stringData": {"token": token}});
         cluster.kubectl_with(&["apply", "-n", &network.namespace], &secret)?.ok()?;
         let took = await_answer(&shop, &["orders", token], "accepted")?;
-        figure(test, &format!("a new token is accepted after {:.1} s", took.as_secs_f64()))?;
+        figure(&format!("a new token is accepted after {:.1} s", took.as_secs_f64()))?;
     }
     await_answer(&shop, &["orders", first], "the token is unknown")?;
 

@@ -5,14 +5,13 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use serde_json::json;
-use sorcha_e2e::cluster::{ClusterNetwork, cut_off_peer, kill_peer};
-use sorcha_e2e::wait;
+use sorcha_e2e::cluster::{Cluster, ClusterNetwork, cut_off_peer, kill_peer};
+use sorcha_e2e::{require, wait};
 
 use super::phases::{
     AFTERMATH, DONE_MAX, LOSS_PAUSE_MAX_MS, Phase, await_first_orders, check_orders, measure,
 };
 use super::shop::Shop;
-use crate::{cluster_or_skip, node_or_skip};
 
 const ORDERS: usize = 50_000;
 /// The rate at which the orders last for ten minutes. The phases take half of that, most of it waiting for
@@ -28,28 +27,26 @@ const CUT_ORDERS_PER_SECOND: usize = 40;
 
 #[test]
 fn orders_are_handled_once_while_peers_are_replaced_removed_and_lost() -> anyhow::Result<()> {
-    let test = "orders_are_handled_once_while_peers_are_replaced_removed_and_lost";
-    let cluster = node_or_skip!(test);
+    let cluster = require!(Cluster::own());
     cluster.install()?;
     let network = ClusterNetwork::new(cluster, "orders")?;
     let shop = Shop::prepare(&network)?;
     network.apply(&json!({"replicas": 4, "applications": [shop.application(&["orders"])]}))?;
     network.await_ready()?;
     shop.deploy(2, &["run", &ORDERS.to_string(), "2", &ORDERS_PER_SECOND.to_string()])?;
-    check_orders(test, &network, &shop, ORDERS, disturb(&network, &shop))
+    check_orders(&network, &shop, ORDERS, disturb(&network, &shop))
 }
 
 #[test]
 fn consumers_and_acknowledged_submissions_leave_a_peer_that_is_cut_off() -> anyhow::Result<()> {
-    let test = "consumers_and_acknowledged_submissions_leave_a_peer_that_is_cut_off";
-    let cluster = node_or_skip!(test);
+    let cluster = require!(Cluster::own());
     cluster.install()?;
     let network = ClusterNetwork::new(cluster, "alone")?;
     let shop = Shop::prepare(&network)?;
     network.apply(&json!({"replicas": 3, "applications": [shop.application(&["orders"])]}))?;
     network.await_ready()?;
     shop.deploy(2, &["run", &CUT_ORDERS.to_string(), "2", &CUT_ORDERS_PER_SECOND.to_string()])?;
-    check_orders(test, &network, &shop, CUT_ORDERS, cut_off_each_peer(&network, &shop))
+    check_orders(&network, &shop, CUT_ORDERS, cut_off_each_peer(&network, &shop))
 }
 
 /// Begins with the peer that serves the cursor. The Service may have given the publishers any peer, so the

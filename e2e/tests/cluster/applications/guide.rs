@@ -5,14 +5,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use sorcha_e2e::cluster::{Cluster, OPERATOR_NAMESPACE, clone};
+use sorcha_e2e::files::read_source;
 use sorcha_e2e::rest::define_foreign_kind;
-use sorcha_e2e::{figure, wait};
-
-use crate::{cluster_or_skip, node_or_skip};
+use sorcha_e2e::{figure, require, wait};
 
 /// The indented lines of the numbered sections.
 fn commands() -> anyhow::Result<Vec<String>> {
-    let page = std::fs::read_to_string(clone("docs/start/kubernetes.md"))?;
+    let page = read_source("docs/start/kubernetes.md")?;
     let steps =
         page.split("\n## ").filter(|section| section.starts_with(|first: char| first.is_ascii_digit()));
     // The other parts between fences are programs and manifests.
@@ -20,7 +19,7 @@ fn commands() -> anyhow::Result<Vec<String>> {
     Ok(text.flat_map(str::lines).filter_map(|line| line.strip_prefix("    ")).map(str::to_owned).collect())
 }
 
-fn follow(test: &str, cluster: &Cluster, commands: &[String]) -> anyhow::Result<()> {
+fn follow(cluster: &Cluster, commands: &[String]) -> anyhow::Result<()> {
     // The commands write a file, and must not write it into the checkout.
     let directory = tempfile::tempdir()?;
     for folder in ["charts", "crds", "docs"] {
@@ -35,7 +34,7 @@ fn follow(test: &str, cluster: &Cluster, commands: &[String]) -> anyhow::Result<
             last = cluster.shell(directory.path(), command)?.ok().context(command.clone())?.text();
         }
         ensure!(last.contains("a first order"), "`tail` prints: {last}");
-        figure(test, &format!("{} commands in {:.1} s", commands.len(), began.elapsed().as_secs_f64()))?;
+        figure(&format!("{} commands in {:.1} s", commands.len(), began.elapsed().as_secs_f64()))?;
         wait::until("the Deployment reads its order", Duration::from_secs(60), || {
             let log = cluster.shell(directory.path(), show_log).ok()?;
             log.text().contains("got order").then_some(())
@@ -55,16 +54,15 @@ fn follow(test: &str, cluster: &Cluster, commands: &[String]) -> anyhow::Result<
 
 #[test]
 fn the_guide_leads_from_helm_install_to_a_first_transaction() -> anyhow::Result<()> {
-    let test = "the_guide_leads_from_helm_install_to_a_first_transaction";
-    let cluster = node_or_skip!(test);
+    let cluster = require!(Cluster::own());
     let commands = commands()?;
     ensure!(commands.first().is_some_and(|first| first.starts_with("helm install")), "{commands:?}");
-    run_without_operator(cluster, || follow(test, cluster, &commands))
+    run_without_operator(cluster, || follow(cluster, &commands))
 }
 
 #[test]
 fn the_readme_leads_from_helm_install_to_prometheus() -> anyhow::Result<()> {
-    let cluster = node_or_skip!("the_readme_leads_from_helm_install_to_prometheus");
+    let cluster = require!(Cluster::own());
     for kind in ["PodMonitor", "PrometheusRule"] {
         cluster.kubectl_with(&["apply"], &define_foreign_kind(kind, "monitoring.coreos.com"))?.ok()?;
     }
@@ -76,7 +74,7 @@ fn the_readme_leads_from_helm_install_to_prometheus() -> anyhow::Result<()> {
 }
 
 fn follow_readme(cluster: &Cluster) -> anyhow::Result<()> {
-    let readme = std::fs::read_to_string(clone("README.md"))?;
+    let readme = read_source("README.md")?;
     let section = readme.split("\n## ").find(|section| section.starts_with("Run it on Kubernetes"));
     let section = section.context("the README has no section on Kubernetes")?;
     let manifest = section.split("```").nth(1).and_then(|block| block.strip_prefix("yaml\n"));
@@ -114,9 +112,8 @@ fn run_without_operator(cluster: &Cluster, steps: impl FnOnce() -> anyhow::Resul
 
 #[test]
 fn smoke_7_a_deployment_in_another_namespace_publishes_and_reads() -> anyhow::Result<()> {
-    let test = "smoke_7_a_deployment_in_another_namespace_publishes_and_reads";
-    let cluster = node_or_skip!(test);
+    let cluster = require!(Cluster::own());
     cluster.install()?;
     cluster.kubectl(&["delete", "namespace", "shop", "--ignore-not-found"])?.ok()?;
-    follow(test, cluster, &commands()?[1..])
+    follow(cluster, &commands()?[1..])
 }

@@ -28,7 +28,6 @@ pub(crate) struct Phase {
 /// Lets the shop finish its `total` orders, prints the pauses of each phase, and checks them and the
 /// database.
 pub(crate) fn check_orders(
-    test: &str,
     network: &ClusterNetwork,
     shop: &Shop<'_>,
     total: usize,
@@ -49,25 +48,19 @@ pub(crate) fn check_orders(
         let seconds = (unix_ms.end - unix_ms.start) / 1000;
         let orders = log.published(unix_ms);
         let slowest = log.slowest_order_ms(unix_ms);
-        figure(
-            test,
-            &format!(
-                "{name}: {orders} orders in {seconds} s; longest pause {publishing} ms publishing, {consuming} ms consuming; slowest order {slowest} ms"
-            ),
-        )?;
+        figure(&format!(
+            "{name}: {orders} orders in {seconds} s; longest pause {publishing} ms publishing, {consuming} ms consuming; slowest order {slowest} ms"
+        ))?;
         too_long.extend((publishing.max(consuming) > *pause_max_ms).then_some(*name));
     }
     let last = phases.last().context("there are phases")?;
     ensure!(log.published(&(last.unix_ms.end..i64::MAX)) > 0, "the orders did not last through all phases");
-    figure(
-        test,
-        &format!(
-            "repeated submissions: {} answered with the first id, {} became a second transaction; repeated deliveries: {}",
-            log.recognised_retries,
-            log.transactions.len().saturating_sub(total),
-            log.deliveries - log.transactions.len()
-        ),
-    )?;
+    figure(&format!(
+        "repeated submissions: {} answered with the first id, {} became a second transaction; repeated deliveries: {}",
+        log.recognised_retries,
+        log.transactions.len().saturating_sub(total),
+        log.deliveries - log.transactions.len()
+    ))?;
     let count = shop.exec(&["count"])?;
     ensure!(count == format!("{total} {total}"), "rows and different orders in the database: {count}");
     ensure!(too_long.is_empty(), "pauses are too long in {too_long:?}\n{}", story());

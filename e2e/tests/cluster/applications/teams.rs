@@ -5,12 +5,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
-use sorcha_e2e::cluster::{Cluster, ClusterNetwork, clone};
-use sorcha_e2e::{figure, helm, wait};
+use sorcha_e2e::cluster::{Cluster, ClusterNetwork};
+use sorcha_e2e::files::read_source;
+use sorcha_e2e::{figure, helm, require, wait};
 
 use super::access::await_answer;
 use super::shop::Shop;
-use crate::{cluster_or_skip, node_or_skip};
 
 const NAMESPACES: usize = 100;
 const APPLICATIONS_PER_NAMESPACE: usize = 3;
@@ -75,7 +75,7 @@ impl Drop for OtherTeams {
 /// The guide's grant and the team's objects, with the test's names and program, and with what a restricted
 /// namespace demands.
 fn read_guide(network: &ClusterNetwork, namespace: &str) -> anyhow::Result<(Value, Vec<Value>)> {
-    let guide = std::fs::read_to_string(clone("docs/operating/applications.md"))?;
+    let guide = read_source("docs/operating/applications.md")?;
     let (_, section) = guide.split_once("## Let teams declare").context("the guide has no such section")?;
     let section = section
         .replace("platform", &network.namespace)
@@ -98,8 +98,7 @@ fn read_guide(network: &ClusterNetwork, namespace: &str) -> anyhow::Result<(Valu
 
 #[test]
 fn beside_300_applications_a_new_one_works_within_seconds_and_restarts_no_peer() -> anyhow::Result<()> {
-    let test = "beside_300_applications_a_new_one_works_within_seconds_and_restarts_no_peer";
-    let cluster = node_or_skip!(test);
+    let cluster = require!(Cluster::own());
     cluster.install()?;
     let network = ClusterNetwork::new(cluster, "teams")?;
     let shop = Shop::prepare(&network)?;
@@ -113,7 +112,7 @@ fn beside_300_applications_a_new_one_works_within_seconds_and_restarts_no_peer()
 
     let began = Instant::now();
     let _others = OtherTeams::create(&network)?;
-    figure(test, &format!("300 applications are created and ready after {:.1?}", began.elapsed()))?;
+    figure(&format!("300 applications are created and ready after {:.1?}", began.elapsed()))?;
 
     let began = Instant::now();
     apply(&json!({"apiVersion": "v1", "kind": "List", "items": objects}))?;
@@ -121,7 +120,7 @@ fn beside_300_applications_a_new_one_works_within_seconds_and_restarts_no_peer()
     rollout.with_context(|| network.story())?;
     let register = &format!("{namespace}.orders");
     let took = began.elapsed() + await_answer(&shop, &[register], "accepted")?;
-    figure(test, &format!("the guide's Deployment has started and submitted after {took:.1?}"))?;
+    figure(&format!("the guide's Deployment has started and submitted after {took:.1?}"))?;
     await_answer(&shop, &["sorcha-team-1.orders"], "may not")?;
 
     // The running pod presents the tokens of further applications, so that no pod's start is measured.
@@ -138,12 +137,9 @@ fn beside_300_applications_a_new_one_works_within_seconds_and_restarts_no_peer()
         shop.space.kubectl(&["delete", "sorchaapplication", name, AS_DEVELOPER])?;
         let locked =
             began.elapsed() + await_answer(&shop, &submit, "no application has the service account")?;
-        figure(
-            test,
-            &format!(
-                "a new application works after {works:.1?}, and is locked out {locked:.1?} after its deletion"
-            ),
-        )?;
+        figure(&format!(
+            "a new application works after {works:.1?}, and is locked out {locked:.1?} after its deletion"
+        ))?;
         ensure!(works <= CHANGE_MAX && locked <= CHANGE_MAX, "a change took longer than {CHANGE_MAX:?}");
         network.await_held(&network.peers(3), &stored)?;
     }

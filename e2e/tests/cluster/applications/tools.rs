@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
-use sorcha_e2e::cluster::{ClusterNetwork, clone};
-use sorcha_e2e::wait;
+use sorcha_e2e::cluster::{Cluster, ClusterNetwork};
+use sorcha_e2e::files::read_source;
+use sorcha_e2e::{require, wait};
 
 use super::shop::Shop;
-use crate::{cluster_or_skip, node_or_skip};
 
 /// The guide's Deployment, with the test's web service and what a restricted namespace demands.
 fn read_deployment() -> anyhow::Result<Value> {
-    let guide = std::fs::read_to_string(clone("docs/guides/tools.md"))?;
+    let guide = read_source("docs/guides/tools.md")?;
     let (_, section) = guide.split_once("### In a pod").context("the guide has no section on pods")?;
     let block = section.split("```").nth(1).and_then(|block| block.strip_prefix("yaml\n"));
     let mut pod: Value = serde_saphyr::from_str(block.context("the section has no YAML")?)?;
@@ -32,7 +32,7 @@ fn read_deployment() -> anyhow::Result<Value> {
 
 #[test]
 fn lines_of_a_file_reach_a_web_service_and_are_found_and_exported() -> anyhow::Result<()> {
-    let cluster = node_or_skip!("lines_of_a_file_reach_a_web_service_and_are_found_and_exported");
+    let cluster = require!(Cluster::own());
     cluster.install()?;
     let network = ClusterNetwork::new(cluster, "tools")?;
     let shop = Shop::prepare(&network)?;

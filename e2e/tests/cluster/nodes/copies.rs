@@ -4,13 +4,12 @@ use std::time::Instant;
 
 use anyhow::{Context as _, ensure};
 use serde_json::json;
-use sorcha_e2e::cluster::ClusterNetwork;
+use sorcha_e2e::cluster::{Cluster, ClusterNetwork};
 use sorcha_e2e::random::noise;
 use sorcha_e2e::space::condition_message;
-use sorcha_e2e::{figure, wait};
+use sorcha_e2e::{figure, require, wait};
 
 use super::three_nodes::{DONE_MAX, ThreeNodes, count_transactions, submit_lines};
-use crate::{cluster_or_skip, node_or_skip};
 
 /// With the network's download limit, a peer takes about 15 s to copy this many lines of this size.
 const LINES: usize = 150;
@@ -18,15 +17,14 @@ const LINE_BYTES: usize = 20_000;
 
 #[test]
 fn smoke_8_no_peer_is_evicted_while_another_copies_to_a_new_disk() -> anyhow::Result<()> {
-    let test = "smoke_8_no_peer_is_evicted_while_another_copies_to_a_new_disk";
-    let cluster = node_or_skip!(test);
+    let cluster = require!(Cluster::own());
     let nodes = ThreeNodes::prepare(cluster)?;
     let network = ClusterNetwork::new(cluster, "copies")?;
     nodes.start_network(&network, json!({"links": {"downloadMax": "192Ki"}}))?;
-    replace_disk(test, &network).with_context(|| network.story())
+    replace_disk(&network).with_context(|| network.story())
 }
 
-fn replace_disk(test: &str, network: &ClusterNetwork) -> anyhow::Result<()> {
+fn replace_disk(network: &ClusterNetwork) -> anyhow::Result<()> {
     let peers = network.peers(3);
     // Random letters, which compression cannot shrink much.
     let line = |seed| noise(seed, LINE_BYTES).into_iter().map(|byte| char::from(b'0' + byte % 64)).collect();
@@ -66,14 +64,11 @@ fn replace_disk(test: &str, network: &ClusterNetwork) -> anyhow::Result<()> {
     ensure!(refusals > 0, "the copy was complete before the new pod was ready: store more lines");
     let copied = began.elapsed();
     await_complete_copies()?;
-    figure(
-        test,
-        &format!(
-            "{refusals} evictions refused in {:.1} s of copying, and one allowed {:.1} s later",
-            copied.as_secs_f64(),
-            began.elapsed().saturating_sub(copied).as_secs_f64()
-        ),
-    )
+    figure(&format!(
+        "{refusals} evictions refused in {:.1} s of copying, and one allowed {:.1} s later",
+        copied.as_secs_f64(),
+        began.elapsed().saturating_sub(copied).as_secs_f64()
+    ))
 }
 
 /// Whether the disruption budgets allow the request that `kubectl drain` sends.

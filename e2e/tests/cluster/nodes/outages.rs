@@ -6,11 +6,10 @@ use anyhow::{Context as _, ensure};
 use serde_json::json;
 use sorcha_e2e::cluster::{Cluster, ClusterNetwork, OPERATOR_NAMESPACE};
 use sorcha_e2e::space::condition_message;
-use sorcha_e2e::{figure, wait};
+use sorcha_e2e::{figure, require, wait};
 use sorcha_stopwatch::Stopwatch;
 
 use super::three_nodes::{DONE_MAX, ThreeNodes, find_node, list_peer_nodes};
-use crate::{cluster_or_skip, node_or_skip};
 
 /// The status names a node within this time after Kubernetes has marked it.
 const NAMED_MAX: Duration = Duration::from_secs(20);
@@ -19,8 +18,7 @@ const NOTICED_MAX: Duration = Duration::from_secs(60);
 
 #[test]
 fn the_status_names_a_node_that_is_cut_off_and_its_peer() -> anyhow::Result<()> {
-    let test = "the_status_names_a_node_that_is_cut_off_and_its_peer";
-    let cluster = node_or_skip!(test);
+    let cluster = require!(Cluster::own());
     let nodes = ThreeNodes::prepare(cluster)?;
     let network = ClusterNetwork::new(cluster, "silent")?;
     nodes.start_network(&network, json!({}))?;
@@ -36,7 +34,7 @@ fn the_status_names_a_node_that_is_cut_off_and_its_peer() -> anyhow::Result<()> 
     let words = format!("Node {node} has been unreachable since");
     let message = network.await_condition("Degraded", &words)?;
     ensure!(began.elapsed_without_load() < NAMED_MAX, "the node is named after {:?}", began.elapsed());
-    figure(test, &format!("after {:.1} s: {message}", began.elapsed().as_secs_f64()))?;
+    figure(&format!("after {:.1} s: {message}", began.elapsed().as_secs_f64()))?;
     ensure!(message.contains(peer.as_str()), "{peer} is not named: {message}");
     // The logs of a pod are on its node.
     ensure!(!message.contains("kubectl logs"), "{message}");
@@ -52,8 +50,7 @@ fn the_status_names_a_node_that_is_cut_off_and_its_peer() -> anyhow::Result<()> 
 
 #[test]
 fn the_loss_of_the_operators_node_is_noticed_within_a_minute() -> anyhow::Result<()> {
-    let test = "the_loss_of_the_operators_node_is_noticed_within_a_minute";
-    let cluster = node_or_skip!(test);
+    let cluster = require!(Cluster::own());
     let nodes = ThreeNodes::prepare(cluster)?;
     // The chart may have been installed while the cluster had one node.
     nodes.kubectl(&["rollout", "restart", "deployment", "-n", OPERATOR_NAMESPACE])?;
@@ -76,14 +73,11 @@ fn the_loss_of_the_operators_node_is_noticed_within_a_minute() -> anyhow::Result
     nodes.change("on", &node)?;
     network.await_held(&peers, &ids).with_context(|| network.story())?;
     network.await_ready()?;
-    figure(
-        test,
-        &format!(
-            "degraded {:.1} s after the node was switched off, ready {:.1} s after it was switched on",
-            noticed.as_secs_f64(),
-            began.elapsed().as_secs_f64()
-        ),
-    )
+    figure(&format!(
+        "degraded {:.1} s after the node was switched off, ready {:.1} s after it was switched on",
+        noticed.as_secs_f64(),
+        began.elapsed().as_secs_f64()
+    ))
 }
 
 /// The node of the operator's pod that holds the Lease.

@@ -7,15 +7,15 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
-use sorcha_e2e::cluster::{ClusterNetwork, clone};
-use sorcha_e2e::wait;
+use sorcha_e2e::cluster::{Cluster, ClusterNetwork};
+use sorcha_e2e::files::read_source;
+use sorcha_e2e::{require, wait};
 
 use super::three_nodes::{
     DONE_MAX, ThreeNodes, count_transactions, find_node, list_peer_nodes, submit_lines,
 };
 use crate::applications::phases::{LOSS_PAUSE_MAX_MS, Phase, await_first_orders, check_orders, measure};
 use crate::applications::shop::Shop;
-use crate::{cluster_or_skip, node_or_skip};
 
 const STORED_VARIABLE: &str = "SORCHA_STORED_TRANSACTIONS";
 const STORED_DEFAULT: usize = 5_000;
@@ -25,8 +25,7 @@ const SECONDS_WITHOUT_COPIES: usize = 600;
 
 #[test]
 fn all_nodes_are_replaced_in_turn_without_a_loss_or_a_long_pause() -> anyhow::Result<()> {
-    let test = "all_nodes_are_replaced_in_turn_without_a_loss_or_a_long_pause";
-    let cluster = node_or_skip!(test);
+    let cluster = require!(Cluster::own());
     let stored = std::env::var(STORED_VARIABLE).map_or(Ok(STORED_DEFAULT), |text| text.parse());
     let stored = stored.with_context(|| format!("{STORED_VARIABLE} must be a number"))?;
     let nodes = ThreeNodes::prepare(cluster)?;
@@ -49,7 +48,7 @@ fn all_nodes_are_replaced_in_turn_without_a_loss_or_a_long_pause() -> anyhow::Re
     let orders = ORDERS_PER_SECOND * (SECONDS_WITHOUT_COPIES + 3 * copy_time.as_secs() as usize);
     shop.deploy(2, &["run", &orders.to_string(), "2", &ORDERS_PER_SECOND.to_string()])?;
     let phases = replace_all(&nodes, &network, &shop, DONE_MAX + copy_time);
-    check_orders(test, &network, &shop, orders, phases)?;
+    check_orders(&network, &shop, orders, phases)?;
     network.await_ready()?;
 
     let last_nodes = list_peer_nodes(&network)?;
@@ -92,7 +91,7 @@ fn replace_all(
 
 /// The commands with which the page replaces the node `n1` under the peer `peers-1` of the network `ledger`.
 fn read_commands() -> anyhow::Result<Vec<String>> {
-    let page = std::fs::read_to_string(clone("docs/operating/nodes.md"))?;
+    let page = read_source("docs/operating/nodes.md")?;
     let section = page.split("\n## ").find(|section| section.starts_with("Replace a node with local disks"));
     let lines = section.context("the page has no section on replacing a node")?.lines();
     Ok(lines.filter_map(|line| line.strip_prefix("    ")).map(str::to_owned).collect())

@@ -4,11 +4,10 @@ use std::time::Instant;
 
 use anyhow::{Context as _, ensure};
 use serde_json::json;
-use sorcha_e2e::cluster::ClusterNetwork;
-use sorcha_e2e::{figure, wait};
+use sorcha_e2e::cluster::{Cluster, ClusterNetwork};
+use sorcha_e2e::{figure, require, wait};
 
 use super::three_nodes::{DONE_MAX, ThreeNodes, find_node, list_peer_nodes};
-use crate::{cluster_or_skip, node_or_skip};
 
 /// The exit code of `submit` for a transaction that is accepted, but lacks the copies that `--ack` asks for.
 const UNCONFIRMED: i32 = 5;
@@ -26,7 +25,7 @@ fn drain_last_peer(nodes: &ThreeNodes, network: &ClusterNetwork) -> anyhow::Resu
 
 #[test]
 fn a_peer_on_the_same_node_does_not_confirm_a_transaction() -> anyhow::Result<()> {
-    let cluster = node_or_skip!("a_peer_on_the_same_node_does_not_confirm_a_transaction");
+    let cluster = require!(Cluster::own());
     let nodes = ThreeNodes::prepare(cluster)?;
     let network = ClusterNetwork::new(cluster, "neighbours")?;
     drain_last_peer(&nodes, &network)?;
@@ -69,8 +68,7 @@ fn a_peer_on_the_same_node_does_not_confirm_a_transaction() -> anyhow::Result<()
 
 #[test]
 fn peers_that_share_a_node_are_reported_and_spread_again() -> anyhow::Result<()> {
-    let test = "peers_that_share_a_node_are_reported_and_spread_again";
-    let cluster = node_or_skip!(test);
+    let cluster = require!(Cluster::own());
     let nodes = ThreeNodes::prepare(cluster)?;
     let network = ClusterNetwork::new(cluster, "spread")?;
     let drained = drain_last_peer(&nodes, &network)?;
@@ -86,7 +84,7 @@ fn peers_that_share_a_node_are_reported_and_spread_again() -> anyhow::Result<()>
     wait::until("each peer has a node of its own", DONE_MAX, is_spread).with_context(|| network.story())?;
     let after = network.await_pods(3, &[])?;
     network.await_ready()?;
-    figure(test, &format!("spread again {:.1} s after the uncordon", began.elapsed().as_secs_f64()))?;
+    figure(&format!("spread again {:.1} s after the uncordon", began.elapsed().as_secs_f64()))?;
     let kept = after.iter().filter(|pod| before.contains(pod)).count();
     ensure!(kept == 2, "{kept} of the 3 pods were left alone");
     network.await_held(&peers, &ids)?;

@@ -111,7 +111,6 @@ pub(super) fn list_peer_nodes(network: &ClusterNetwork) -> anyhow::Result<BTreeS
     network.peers(3).iter().map(|pod| find_node(network, pod)).collect()
 }
 
-/// How many transactions a peer holds.
 pub(super) fn count_transactions(network: &ClusterNetwork, pod: &str) -> anyhow::Result<u64> {
     let status = network.cluster.beside_peer(&network.namespace, pod, &["status", "-o", "json"])?;
     status.ok()?.json()?["transactions"].as_u64().context("the status counts transactions")

@@ -1,11 +1,11 @@
 //! Traefik as the gateway of the real cluster, in the network namespace of its router.
 
 use std::path::{Path, PathBuf};
-use std::process::{Child, Stdio};
 
 use serde_json::json;
 use sorcha_e2e::cluster::{Cluster, OPERATOR_NAMESPACE};
 use sorcha_e2e::definitions::await_established;
+use sorcha_e2e::process::{Log, Process};
 use sorcha_e2e::{apiserver, lab};
 
 pub(super) const NAME: &str = "edge";
@@ -16,9 +16,6 @@ pub(super) struct Controller {
     program: PathBuf,
     definitions: PathBuf,
 }
-
-/// Dropping it stops Traefik.
-pub(super) struct Gateway(Child);
 
 impl Controller {
     /// The error says what is missing.
@@ -36,7 +33,7 @@ impl Controller {
         router: &Path,
         namespace: &str,
         domain: &str,
-    ) -> anyhow::Result<Gateway> {
+    ) -> anyhow::Result<Process> {
         cluster
             .kubectl(&["apply", "--server-side", "--filename", &self.definitions.to_string_lossy()])?
             .ok()?;
@@ -58,19 +55,8 @@ impl Controller {
             cluster.kubectl_with(&["apply"], &object)?.ok()?;
         }
         let mut command = lab::command_in(router, &self.program);
-        command
-            .env_clear()
-            .env("KUBECONFIG", cluster.kubeconfig())
-            .stdin(Stdio::null())
-            .stdout(Stdio::null());
+        command.env_clear().env("KUBECONFIG", cluster.kubeconfig());
         command.args(["--providers.kubernetesgateway=true", "--global.checknewversion=false"]);
-        Ok(Gateway(command.arg(format!("--entrypoints.peers.address=:{PORT}")).spawn()?))
-    }
-}
-
-impl Drop for Gateway {
-    fn drop(&mut self) {
-        drop(self.0.kill());
-        drop(self.0.wait());
+        Process::spawn(command.arg(format!("--entrypoints.peers.address=:{PORT}")), &Log::Inherited)
     }
 }

@@ -17,15 +17,13 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use serde_json::json;
+use sorcha_e2e::cluster::Cluster;
 use sorcha_e2e::lab::{self, Lab, Lines};
-use sorcha_e2e::{figure, skip, space, wait};
+use sorcha_e2e::{figure, require, space, wait};
 
 use self::latency::Period;
 use self::site::{ASIA, Site, UK, US};
-use crate::{cluster_or_skip, node_or_skip};
 
-const TEST: &str =
-    "three_sites_lose_nothing_and_stay_fast_through_cuts_restarts_a_new_authority_and_a_new_peer";
 /// A kubelet takes a minute to pass on a changed Secret.
 const SOON: Duration = Duration::from_secs(240);
 const SUBMIT_INTERVAL: Duration = Duration::from_millis(200);
@@ -45,11 +43,10 @@ fn delay(from: usize, to: usize) -> Duration {
 #[test]
 fn three_sites_lose_nothing_and_stay_fast_through_cuts_restarts_a_new_authority_and_a_new_peer()
 -> anyhow::Result<()> {
-    let cluster = node_or_skip!(TEST);
-    let (assets, controller) = match (lab::lacks(&[]), space::assets(), gateway::Controller::find()) {
-        (None, Ok(assets), Ok(controller)) => (assets, controller),
-        (Some(reason), ..) | (_, Err(reason), _) | (.., Err(reason)) => skip!(TEST, reason),
-    };
+    let cluster = require!(Cluster::own());
+    require!(lab::check_needs(&[]));
+    let assets = require!(space::assets());
+    let controller = require!(gateway::Controller::find());
     let lab = Lab::new()?;
     let lines = Lines::start(delay)?;
     let sites = [
@@ -102,11 +99,11 @@ fn run_under_load(sites: &[Site; 3], lines: &Lines) -> anyhow::Result<()> {
     })?;
     let ids = acknowledged.into_inner()?;
     let arrivals = latency::await_arrivals(sites, &ids, SOON)?;
-    figure(TEST, &format!("{} acknowledged, and at all {} peers", ids.len(), arrivals.len()))?;
+    figure(&format!("{} acknowledged, and at all {} peers", ids.len(), arrivals.len()))?;
     let mut faults = Vec::new();
     for period in periods {
         let (figures, found) = period.judge(&arrivals, delay);
-        figure(TEST, &figures)?;
+        figure(&figures)?;
         faults.extend(found);
     }
     ensure!(faults.is_empty(), "{}", faults.join("\n"));

@@ -9,11 +9,12 @@ use sorcha_e2e::cluster::{Cluster, ClusterNetwork};
 use sorcha_e2e::lab::{self, Host, LINE, Lines};
 use sorcha_e2e::node::{WITH_PEERS, address_of};
 use sorcha_e2e::operator::Operator;
+use sorcha_e2e::process::Process;
 use sorcha_e2e::space::{Space, World};
 use sorcha_e2e::{programs, wait};
 
 use super::SOON;
-use super::gateway::{self, Controller, Gateway};
+use super::gateway::{self, Controller};
 
 pub(super) const US: usize = 0;
 pub(super) const UK: usize = 1;
@@ -40,7 +41,7 @@ enum SiteCluster {
         host: Host,
     },
     Real {
-        _gateway: Gateway,
+        _gateway: Process,
         network: ClusterNetwork,
     },
 }

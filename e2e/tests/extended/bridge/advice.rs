@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use anyhow::Context as _;
 use serde_json::Value;
+use sorcha_e2e::client::{items, text};
 
-use crate::bridge::installation::docket::{items, text};
 use crate::bridge::site::Site;
 
 /// Whether a register's status gives an administrator no reason to look closer.

@@ -6,9 +6,10 @@ use std::time::Instant;
 
 use anyhow::ensure;
 use serde_json::Value;
+use sorcha_e2e::client::text;
 use sorcha_e2e::figure;
 
-use crate::bridge::installation::docket::{text, unique};
+use crate::bridge::installation::docket::unique;
 use crate::bridge::installation::redis::skip_without_redis;
 use crate::bridge::installation::store::Storage;
 use crate::bridge::site::{self, Sharing};
@@ -36,7 +37,7 @@ fn dockets_are_copied_in_order_and_quickly_in_little_memory() -> anyhow::Result<
     let rate = dockets as f64 / started.elapsed().as_secs_f64();
     let memory = home.bridge.process.peak_memory()?.max(copy.bridge.process.peak_memory()?);
     let text = format!("{dockets} dockets of 10 transactions at {rate:.0} a second, with {memory} MiB");
-    figure("dockets_are_copied_in_order_and_quickly_in_little_memory", &text)?;
+    figure(&text)?;
     ensure!(memory < MEMORY_MAX, "a bridge took {memory} MiB");
     ensure!(!is_measured || rate >= 100.0, "{rate:.0} dockets a second");
     copy.ensure_equal(home, REGISTER)

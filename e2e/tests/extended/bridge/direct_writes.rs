@@ -3,9 +3,10 @@
 
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
+use sorcha_e2e::client::text;
 
 use crate::bridge::advice::find_problem;
-use crate::bridge::installation::docket::{milliseconds, now, sha256, text, unique};
+use crate::bridge::installation::docket::{milliseconds, now, sha256, unique};
 use crate::bridge::installation::redis::skip_without_redis;
 use crate::bridge::site::{self, Sharing, Site};
 use crate::bridge::{A_WHILE, REGISTER};

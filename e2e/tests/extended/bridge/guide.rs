@@ -7,13 +7,13 @@ use anyhow::{Context as _, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use serde_json::Value;
+use sorcha_e2e::client::{items, text};
 use sorcha_e2e::programs::{self, ProgramOutput};
 use sorcha_e2e::{ports, store_files, wait};
 
 use crate::bridge::installation::Installation;
 use crate::bridge::installation::blueprint::blueprint;
 use crate::bridge::installation::compose::bridge_file;
-use crate::bridge::installation::docket::{items, text};
 use crate::bridge::installation::redis::skip_without_redis;
 use crate::bridge::installation::submission::valid;
 use crate::bridge::installation::tenant::CLIENT_SECRET;
@@ -28,7 +28,6 @@ const SOCKETS: &str = "/run/sorcha";
 /// In the register's name, its blueprint and its payloads.
 const MARKER: &str = "Confidential-7f3a9c1d";
 
-/// A machine with a Sorcha installation.
 struct Machine {
     bridge: Bridge,
     peer: Service,

@@ -5,10 +5,11 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
+use sorcha_e2e::client::items;
 use sorcha_e2e::figure;
 use sorcha_stopwatch::Stopwatch;
 
-use crate::bridge::installation::docket::{items, unique};
+use crate::bridge::installation::docket::unique;
 use crate::bridge::installation::redis::skip_without_redis;
 use crate::bridge::site::{self, Sharing, Site};
 use crate::bridge::{A_WHILE, REGISTER};
@@ -62,7 +63,7 @@ fn a_sealed_docket_is_at_a_copy_within_300_ms() -> anyhow::Result<()> {
     skip_without_redis!();
     let report = |what: &str, Delays { median, p95, .. }: &Delays| {
         let text = format!("{what}: median {median:.0?}, p95 {p95:.0?} of {DOCKETS} dockets");
-        figure("a_sealed_docket_is_at_a_copy_within_300_ms", &text)
+        figure(&text)
     };
     for sharing in [Sharing::Public, Sharing::Private] {
         let delays = measure_delays(&site::start_sharing(sharing, ["home", "copy"])?)?;
@@ -121,7 +122,7 @@ fn add_registers([home, copy]: &[Site; 2], count: usize, how: &[&str]) -> anyhow
     Ok(())
 }
 
-fn check_cost_at_rest(test: &str, how: &[&str]) -> anyhow::Result<()> {
+fn check_cost_at_rest(how: &[&str]) -> anyhow::Result<()> {
     let mut sites = site::prepare(["home", "copy"])?;
     site::launch(&mut sites)?;
     add_registers(&sites, 1, how)?;
@@ -135,7 +136,7 @@ fn check_cost_at_rest(test: &str, how: &[&str]) -> anyhow::Result<()> {
          {:.1} transactions a heartbeat ({:.1} with one), and a bridge {memory} MiB",
         all.requests, one.requests, all.transactions, one.transactions
     );
-    figure(test, &text)?;
+    figure(&text)?;
     ensure!(all.requests.iter().all(|rate| *rate <= REQUESTS_PER_SECOND_MAX), "{text}");
     // A heartbeat a second, which the ends of the measurement may cut. A busy machine only sends fewer.
     let heartbeats = ..=1.0 + 1.0 / REST.as_secs_f64();
@@ -162,17 +163,11 @@ fn check_cost_at_rest(test: &str, how: &[&str]) -> anyhow::Result<()> {
 #[test]
 fn at_rest_64_public_registers_cost_as_much_as_one_and_the_next_is_refused() -> anyhow::Result<()> {
     skip_without_redis!();
-    check_cost_at_rest(
-        "at_rest_64_public_registers_cost_as_much_as_one_and_the_next_is_refused",
-        &["--public"],
-    )
+    check_cost_at_rest(&["--public"])
 }
 
 #[test]
 fn at_rest_64_private_registers_cost_as_much_as_one_and_the_next_is_refused() -> anyhow::Result<()> {
     skip_without_redis!();
-    check_cost_at_rest(
-        "at_rest_64_private_registers_cost_as_much_as_one_and_the_next_is_refused",
-        &["--with", "copy"],
-    )
+    check_cost_at_rest(&["--with", "copy"])
 }

@@ -7,12 +7,13 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::signature::{Ed25519KeyPair, KeyPair as _};
 use rustix::process::Signal;
 use serde_json::{Value, json};
+use sorcha_e2e::client::{items, text};
 use sorcha_e2e::clock::Clock;
 use sorcha_e2e::peers::certify;
 use sorcha_e2e::process::kill;
 use sorcha_e2e::{plain, store_files, wait};
 
-use crate::bridge::installation::docket::{items, text, unique};
+use crate::bridge::installation::docket::unique;
 use crate::bridge::installation::redis::skip_without_redis;
 use crate::bridge::installation::submission::valid;
 use crate::bridge::installation::tenant::ORGANISATION;
@@ -216,8 +217,7 @@ fn a_copy_is_not_current_while_its_home_cannot_read_the_register() -> anyhow::Re
 #[test]
 fn a_bridge_that_reconnects_misses_no_offer_although_its_peers_clock_is_behind() -> anyhow::Result<()> {
     skip_without_redis!();
-    let folder = tempfile::tempdir()?;
-    let clock = Clock::make(folder.path())?;
+    let clock = Clock::new()?;
     let mut sites = site::prepare(["home", "copy"])?;
     clock.set(-3600)?;
     certify(&clock, &sites.each_ref().map(|site| &site.peer.solo))?;

@@ -3,7 +3,7 @@
 use anyhow::ensure;
 use serde_json::json;
 use sorcha_e2e::browser::Browser;
-use sorcha_e2e::skip;
+use sorcha_e2e::require;
 
 use crate::bridge::installation::redis::skip_without_redis;
 use crate::bridge::installation::submission;
@@ -16,9 +16,7 @@ const HOSTILE: &str = "<img src=x onerror=document.title='taken'>";
 #[test]
 fn the_page_shows_registers_and_submissions_and_texts_stay_texts() -> anyhow::Result<()> {
     skip_without_redis!();
-    let Some(browser) = Browser::start(1280, 700)? else {
-        skip!("bridge::page", "ChromeDriver is not installed (`apt-get install chromium-driver`)");
-    };
+    let browser = require!(Browser::start(1280, 700)?);
     let mut sites = site::prepare(["home"])?;
     let elsewhere = "a".repeat(32);
     sites[0].create(REGISTER, HOSTILE, 3);

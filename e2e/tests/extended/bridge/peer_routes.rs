@@ -3,9 +3,9 @@
 
 use anyhow::ensure;
 use serde_json::{Value, json};
+use sorcha_e2e::client::items;
 
 use crate::bridge::REGISTER;
-use crate::bridge::installation::docket::items;
 use crate::bridge::installation::redis::skip_without_redis;
 use crate::bridge::installation::tenant::ORGANISATION;
 use crate::bridge::site::{self, Sharing};

@@ -4,7 +4,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::Context as _;
-use sorcha_e2e::process::{Log, Process};
+use sorcha_e2e::files::last_lines;
+use sorcha_e2e::process::{Log, Process, memory_bytes};
 
 use crate::bridge::SOON;
 
@@ -56,9 +57,7 @@ impl Service {
 
     /// The most memory that the process has taken, in MiB.
     pub(crate) fn peak_memory(&self) -> anyhow::Result<u64> {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.id().context("it runs")?))?;
-        let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.trim().strip_suffix(" kB"));
-        Ok(peak.context("the kernel says the peak")?.parse::<u64>()? >> 10)
+        Ok(memory_bytes(self.id().context("it runs")?, "VmHWM")? >> 20)
     }
 
     pub(crate) fn log(&self) -> String {
@@ -73,9 +72,7 @@ impl Drop for Service {
     )]
     fn drop(&mut self) {
         self.kill();
-        let log = self.log();
-        let lines: Vec<&str> = log.lines().collect();
-        let last = lines[lines.len().saturating_sub(LOG_LINES_SHOWN)..].join("\n");
+        let last = last_lines(&self.log(), LOG_LINES_SHOWN);
         eprintln!("--- {}\n{last}", self.log.display());
     }
 }

@@ -8,12 +8,12 @@ use std::time::Duration;
 use anyhow::Context as _;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::Value;
+use sorcha_e2e::client::{items, text};
 use sorcha_e2e::plain::{self, Answer, Connection};
 use sorcha_e2e::programs::{self, ProgramOutput};
 use sorcha_e2e::wait;
 
 use crate::bridge::SOON;
-use crate::bridge::installation::docket::{items, text};
 use crate::bridge::installation::tenant::CLIENT_SECRET;
 use crate::bridge::installation::{Installation, server};
 use crate::bridge::process::Service;
@@ -32,11 +32,9 @@ pub(crate) fn ask_with_secret(address: &str, path: &str) -> Option<(u16, String)
 /// A bridge with its settings; dropping it kills the process.
 pub(crate) struct Bridge {
     pub(crate) process: Service,
-    /// The program of the next start.
     pub(crate) program: PathBuf,
     /// The variables of the next start, without their prefix `SORCHA_BRIDGE_`.
     pub(crate) settings: BTreeMap<String, String>,
-    /// HTTP port.
     pub(crate) http: String,
     /// The working directory, below which the bridge keeps its state by default.
     pub(crate) directory: PathBuf,

@@ -9,9 +9,10 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jiff::Timestamp;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
+use sorcha_e2e::client::{items, text};
 
 use crate::bridge::installation::Installation;
-use crate::bridge::installation::docket::{self, items, text};
+use crate::bridge::installation::docket::{self};
 use crate::bridge::installation::redis::skip_without_redis;
 use crate::bridge::installation::server::send;
 use crate::bridge::installation::submission::{self, VALIDATE};

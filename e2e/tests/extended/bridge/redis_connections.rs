@@ -4,10 +4,10 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use rcgen::{CertificateParams, KeyPair};
+use sorcha_e2e::client::text;
 use sorcha_e2e::{ports, programs, wait};
 
 use crate::bridge::installation::blueprint::{blueprint, publication};
-use crate::bridge::installation::docket::text;
 use crate::bridge::installation::redis::{Redis, skip_without_redis};
 use crate::bridge::program::Bridge;
 use crate::bridge::site::{self, Sharing};

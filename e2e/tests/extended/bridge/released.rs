@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use serde_json::json;
+use sorcha_e2e::client::items;
 use sorcha_e2e::released::{Release, Released};
 use sorcha_e2e::{programs, released_programs};
 
-use crate::bridge::installation::docket::{items, unique};
+use crate::bridge::installation::docket::unique;
 use crate::bridge::installation::redis::skip_without_redis;
 use crate::bridge::installation::submission::{changed, valid};
 use crate::bridge::installation::validator::SEAL_INTERVAL;
@@ -17,16 +18,15 @@ use crate::bridge::submissions::await_sealed_once;
 use crate::bridge::{A_WHILE, REGISTER};
 
 /// Makes the next start one of the released bridge, without the settings that it does not know.
-pub(crate) fn use_released_bridge(site: &mut Site, released: &Released) -> anyhow::Result<()> {
-    site.bridge.program = released.bridge.clone().context("the release has a bridge")?;
-    if released.release == Release::LATEST {
-        return Ok(());
+pub(crate) fn use_released_bridge(site: &mut Site, released: &Released) {
+    site.bridge.program.clone_from(&released.bridge);
+    if released.release == Release::Latest {
+        return;
     }
     for name in ["SERVICES_REDIS", "SERVICES_SEALED_WITHIN", "HEARTBEAT"] {
         site.bridge.settings.remove(name);
     }
     site.installation.validator.expect_repetitions_after(Duration::MAX);
-    Ok(())
 }
 
 fn submit_wrong_hash(copy: &Site) -> anyhow::Result<String> {
@@ -54,9 +54,9 @@ fn ensure_working(home: &Site, copy: &Site) -> anyhow::Result<()> {
 #[test]
 fn a_released_bridge_is_the_home_of_a_new_one() -> anyhow::Result<()> {
     skip_without_redis!();
-    let released = released_programs!("a_released_bridge_is_the_home_of_a_new_one");
+    let released = released_programs!();
     let mut sites = site::prepare(["home", "copy"])?;
-    use_released_bridge(&mut sites[0], released)?;
+    use_released_bridge(&mut sites[0], released);
     site::launch_sharing(Sharing::Listed, &mut sites)?;
     let [home, copy] = &mut sites;
     ensure_working(home, copy)?;
@@ -77,7 +77,7 @@ fn a_released_bridge_is_the_home_of_a_new_one() -> anyhow::Result<()> {
 #[test]
 fn a_released_bridge_is_a_copy_of_a_new_one() -> anyhow::Result<()> {
     skip_without_redis!();
-    let released = released_programs!("a_released_bridge_is_a_copy_of_a_new_one");
+    let released = released_programs!();
     for sharing in [Sharing::Listed, Sharing::Public] {
         let mut sites = site::prepare(["home", "copy"])?;
         let listed = format!("{REGISTER}=home");
@@ -85,7 +85,7 @@ fn a_released_bridge_is_a_copy_of_a_new_one() -> anyhow::Result<()> {
         if sharing == Sharing::Listed {
             sites[0].bridge.set("REGISTERS", &listed);
         }
-        use_released_bridge(&mut sites[1], released)?;
+        use_released_bridge(&mut sites[1], released);
         sites[1].bridge.set("REGISTERS", &listed);
         site::launch(&mut sites)?;
         let [home, copy] = &mut sites;
@@ -104,12 +104,14 @@ fn a_released_bridge_is_a_copy_of_a_new_one() -> anyhow::Result<()> {
 fn an_upgrade_with_submissions_on_their_way_loses_and_doubles_nothing_and_shares_nothing_new()
 -> anyhow::Result<()> {
     skip_without_redis!();
-    let released = released_programs!("an_upgrade_with_submissions_on_their_way", Release::Second);
+    let released = released_programs!(Release::Imported);
     for is_home_first in [true, false] {
         let mut sites = site::prepare(["home", "copy"])?;
         let settings = sites.each_ref().map(|site| site.bridge.settings.clone());
         let advertised = unique();
-        sites.iter_mut().try_for_each(|site| use_released_bridge(site, released))?;
+        for site in &mut sites {
+            use_released_bridge(site, released);
+        }
         sites[0].create(&advertised, "Advertised", 2);
         sites[0].installation.registers.update(&advertised, "advertise", true);
         site::launch_sharing(Sharing::Listed, &mut sites)?;
@@ -163,7 +165,7 @@ fn an_upgrade_with_submissions_on_their_way_loses_and_doubles_nothing_and_shares
 #[test]
 fn new_bridges_work_beside_released_peers() -> anyhow::Result<()> {
     skip_without_redis!();
-    let released = released_programs!("new_bridges_work_beside_released_peers");
+    let released = released_programs!();
     for sharing in [Sharing::Listed, Sharing::Public] {
         let mut sites = site::prepare(["home", "copy"])?;
         for site in &mut sites {
@@ -200,10 +202,10 @@ fn new_bridges_work_beside_released_peers() -> anyhow::Result<()> {
 #[test]
 fn a_released_site_shares_privately_with_a_new_one_and_is_upgraded() -> anyhow::Result<()> {
     skip_without_redis!();
-    let released = released_programs!("a_released_site_shares_privately");
+    let released = released_programs!();
     for old in 0..2 {
         let mut sites = site::prepare(["home", "copy"])?;
-        sites[old].bridge.program = released.bridge.clone().context("the release has a bridge")?;
+        sites[old].bridge.program.clone_from(&released.bridge);
         sites[old].peer.program.path.clone_from(&released.peer);
         site::launch_sharing(Sharing::Private, &mut sites)?;
         ensure_working(&sites[0], &sites[1])?;

@@ -3,12 +3,12 @@
 
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
-use sorcha_e2e::client::{await_answer, await_empty_outbox};
+use sorcha_e2e::client::{await_answer, await_empty_outbox, items, text};
 use sorcha_e2e::clock::Clock;
 use sorcha_e2e::peers::certify;
 use sorcha_e2e::{plain, programs, wait};
 
-use crate::bridge::installation::docket::{items, text, unique};
+use crate::bridge::installation::docket::unique;
 use crate::bridge::installation::redis::skip_without_redis;
 use crate::bridge::installation::register::Backup;
 use crate::bridge::installation::submission;
@@ -193,8 +193,7 @@ fn ensure_no_recall_timed_out(home: &Site) -> anyhow::Result<()> {
 #[test]
 fn dockets_that_retention_has_removed_are_recovered_from_a_named_copy() -> anyhow::Result<()> {
     skip_without_redis!();
-    let folder = tempfile::tempdir()?;
-    let clock = Clock::make(folder.path())?;
+    let clock = Clock::new()?;
     let mut sites = site::prepare(["home", "copy"])?;
     // The first dockets are published an hour ago, by the peers' clock, and take more than the peers keep.
     clock.set(-3600)?;
@@ -251,8 +250,7 @@ fn dockets_that_retention_has_removed_are_recovered_from_a_named_copy() -> anyho
 #[test]
 fn expired_dockets_of_a_private_register_are_recovered_from_a_named_reader() -> anyhow::Result<()> {
     skip_without_redis!();
-    let folder = tempfile::tempdir()?;
-    let clock = Clock::make(folder.path())?;
+    let clock = Clock::new()?;
     let mut sites = site::prepare(["home", "copy"])?;
     clock.set(-3600)?;
     certify(&clock, &sites.each_ref().map(|site| &site.peer.solo))?;

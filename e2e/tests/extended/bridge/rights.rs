@@ -3,10 +3,11 @@
 
 use anyhow::ensure;
 use serde_json::{Value, json};
+use sorcha_e2e::client::text;
 use sorcha_e2e::programs;
 
 use crate::bridge::REGISTER;
-use crate::bridge::installation::docket::{text, unique};
+use crate::bridge::installation::docket::unique;
 use crate::bridge::installation::redis::skip_without_redis;
 use crate::bridge::installation::server;
 use crate::bridge::installation::submission::{self, VALIDATE, valid};

@@ -2,9 +2,9 @@
 //! that seals.
 
 use anyhow::{Context as _, ensure};
+use sorcha_e2e::client::text;
 
 use crate::bridge::installation::compose::{self, BRIDGE_URL, VALIDATOR_URL};
-use crate::bridge::installation::docket::text;
 use crate::bridge::installation::gateway::{SUBMIT, route};
 use crate::bridge::installation::redis::skip_without_redis;
 use crate::bridge::installation::submission::{self, VALIDATE, valid};

@@ -2,9 +2,10 @@
 
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
+use sorcha_e2e::client::{items, text};
 use sorcha_e2e::{store_files, wait};
 
-use crate::bridge::installation::docket::{items, text, unique};
+use crate::bridge::installation::docket::unique;
 use crate::bridge::installation::redis::skip_without_redis;
 use crate::bridge::installation::submission::{self, valid};
 use crate::bridge::site::{self, Sharing, Site, ensure_throughout};

@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
+use sorcha_e2e::client::items;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peer_program::PeerProgram;
 use sorcha_e2e::{client, peers, wait};
 
-use crate::bridge::installation::docket::items;
 use crate::bridge::installation::tenant::Tokens;
 use crate::bridge::installation::{Installation, submission};
 use crate::bridge::line::{Forwarder, Line};
@@ -29,7 +29,6 @@ pub(crate) struct Site {
 
 pub(crate) struct Peer {
     pub(crate) process: Service,
-    /// The program of the next start.
     pub(crate) program: PeerProgram,
     /// Further lines of the configuration file, for the next start.
     pub(crate) settings: String,

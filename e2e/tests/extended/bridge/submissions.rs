@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use serde_json::json;
+use sorcha_e2e::client::items;
 use sorcha_e2e::wait;
 
 use crate::bridge::installation::Installation;
-use crate::bridge::installation::docket::items;
 use crate::bridge::installation::redis::skip_without_redis;
 use crate::bridge::installation::submission::{self, changed, valid};
 use crate::bridge::installation::validator::{NOT_BASE64, NULL_REFERENCE, SEAL_INTERVAL};

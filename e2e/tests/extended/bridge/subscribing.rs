@@ -3,9 +3,10 @@
 
 use anyhow::ensure;
 use serde_json::{Value, json};
+use sorcha_e2e::client::items;
 use sorcha_e2e::wait;
 
-use crate::bridge::installation::docket::{items, unique};
+use crate::bridge::installation::docket::unique;
 use crate::bridge::installation::redis::skip_without_redis;
 use crate::bridge::installation::server;
 use crate::bridge::installation::submission::valid;

@@ -2,10 +2,10 @@
 //! repairs the register.
 
 use anyhow::{Context as _, ensure};
+use sorcha_e2e::client::text;
 use sorcha_e2e::{plain, wait};
 
 use crate::bridge::advice::{Administrator, find_command, find_problem, looks_healthy};
-use crate::bridge::installation::docket::text;
 use crate::bridge::installation::redis::skip_without_redis;
 use crate::bridge::installation::register::Backup;
 use crate::bridge::installation::submission::{self, valid};

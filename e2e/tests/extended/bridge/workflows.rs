@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
+use sorcha_e2e::client::{items, text};
 use sorcha_e2e::wait;
 
 use crate::bridge::installation::blueprint::{blueprint, publication};
-use crate::bridge::installation::docket::{items, text, unique};
+use crate::bridge::installation::docket::unique;
 use crate::bridge::installation::redis::{blueprint_key, skip_without_redis};
 use crate::bridge::installation::submission;
 use crate::bridge::site::{self, Sharing, Site};

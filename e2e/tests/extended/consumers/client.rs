@@ -7,6 +7,7 @@ use std::sync::{LazyLock, Mutex};
 
 use anyhow::Context as _;
 use serde_json::Value;
+use sorcha_e2e::files::repository;
 use sorcha_e2e::libraries::{CURRENT, Language, OrSkip, Sources};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::programs::{self, ProgramOutput};
@@ -19,18 +20,11 @@ use crate::consumers::STEP_MAX;
 #[derive(Debug, Clone)]
 pub(crate) struct Client {
     pub(crate) language: Language,
-    /// The name of the test that uses it.
-    pub(crate) test: &'static str,
     /// The program and its first arguments.
     program: Vec<PathBuf>,
     variables: Vec<(&'static str, String)>,
     /// Runs the peers of [`Self::prepare_peer`] instead of today's program.
     peer_program: Option<PathBuf>,
-}
-
-/// The top of this clone.
-pub(crate) fn repository() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
 fn build_directory(language: Language) -> PathBuf {
@@ -39,15 +33,14 @@ fn build_directory(language: Language) -> PathBuf {
 
 impl Client {
     /// Today's worker with today's library.
-    pub(crate) fn current(language: Language, test: &'static str) -> OrSkip<Self> {
-        Self::build(language, test, CURRENT, &repository(), &repository())
+    pub(crate) fn current(language: Language) -> OrSkip<Self> {
+        Self::build(language, CURRENT, &repository(""), &repository(""))
     }
 
     /// The worker of the source tree `worker` with the library of the tree `library`. Each `variant` is built
     /// once.
     pub(crate) fn build(
         language: Language,
-        test: &'static str,
         variant: &'static str,
         worker: &Path,
         library: &Path,
@@ -60,7 +53,7 @@ impl Client {
             let sources = Sources {
                 worker: worker.join("e2e/tests/clients"),
                 library: library.join("clients"),
-                is_library_current: library == repository().as_path(),
+                is_library_current: library == repository("").as_path(),
             };
             let variables = vec![
                 ("PYTHONPATH", format!("{0}/{variant}/src:{0}/packages", directory.display())),
@@ -75,10 +68,10 @@ impl Client {
             let program = sources.build(language, &directory, variant)?;
             built.insert(
                 variant,
-                program.map(|program| Self { language, test, program, variables, peer_program: None }),
+                program.map(|program| Self { language, program, variables, peer_program: None }),
             );
         }
-        Ok(built[variant].clone().map(|client| Self { test, ..client }))
+        Ok(built[variant].clone())
     }
 
     /// Turns Python's client into the driver of `sorcha-peer consume`, which has only the job `handle`.
@@ -86,7 +79,7 @@ impl Client {
         let mut client =
             self.with("SORCHA_PEER", &programs::directory().join("sorcha-peer").display().to_string());
         client.program.pop();
-        client.program.push(repository().join("e2e/tests/clients/worker_command.py"));
+        client.program.push(repository("e2e/tests/clients/worker_command.py"));
         client
     }
 
@@ -149,26 +142,8 @@ impl Client {
         Worker::start(command.args(&self.program[1..]).args(arguments).envs(self.variables.clone()))
     }
 
-    /// Runs a job to its end.
     pub(crate) fn run(&self, arguments: [&str; 4]) -> anyhow::Result<ProgramOutput> {
         self.start(arguments)?.finish(STEP_MAX).with_context(|| format!("{arguments:?}"))
-    }
-
-    /// Runs a statement on an SQLite database. Returns the columns of the first row, separated by spaces.
-    pub(crate) fn query_sqlite(&self, database: &Path, statement: &str) -> anyhow::Result<String> {
-        const SCRIPT: &str = "import sqlite3, sys
-database = sqlite3.connect(sys.argv[1], isolation_level=None)
-print(*database.execute(sys.argv[2]).fetchone() or ())
-database.close()";
-        // The interpreter itself, because a version manager's wrapper is slow to start.
-        static PYTHON: LazyLock<String> = LazyLock::new(|| {
-            let asked =
-                programs::run(Command::new("python3").args(["-c", "import sys; print(sys.executable)"]));
-            asked.map_or_else(|_| "python3".to_owned(), |output| output.text())
-        });
-        let mut command = Command::new(PYTHON.trim());
-        let output = programs::run(command.args(["-S", "-c", SCRIPT]).arg(database).arg(statement))?;
-        Ok(output.ok().with_context(|| format!("{}: {statement}", self.test))?.text())
     }
 }
 
@@ -203,4 +178,20 @@ pub(crate) fn printed(workers: &[Worker], prefix: &str) -> Vec<String> {
     let outputs: Vec<String> = workers.iter().map(Worker::output).collect();
     let complete = outputs.iter().filter_map(|output| Some(output.rsplit_once('\n')?.0));
     complete.flat_map(str::lines).filter(|line| line.starts_with(prefix)).map(str::to_owned).collect()
+}
+
+/// Runs a statement on an SQLite database. Returns the columns of the first row, separated by spaces.
+pub(crate) fn query_sqlite(database: &Path, statement: &str) -> anyhow::Result<String> {
+    const SCRIPT: &str = "import sqlite3, sys
+database = sqlite3.connect(sys.argv[1], isolation_level=None)
+print(*database.execute(sys.argv[2]).fetchone() or ())
+database.close()";
+    // The interpreter itself, because a version manager's wrapper is slow to start.
+    static PYTHON: LazyLock<String> = LazyLock::new(|| {
+        let asked = programs::run(Command::new("python3").args(["-c", "import sys; print(sys.executable)"]));
+        asked.map_or_else(|_| "python3".to_owned(), |output| output.text())
+    });
+    let mut command = Command::new(PYTHON.trim());
+    let output = programs::run(command.args(["-S", "-c", SCRIPT]).arg(database).arg(statement))?;
+    Ok(output.ok().with_context(|| statement.to_owned())?.text())
 }

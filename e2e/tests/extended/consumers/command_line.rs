@@ -62,7 +62,7 @@ fn a_gap_stops_the_command_unless_it_is_handled_or_skipped() -> anyhow::Result<(
 
 #[test]
 fn the_command_works_with_a_peer_of_0_4_0() -> anyhow::Result<()> {
-    let released = released_programs!("the_command_works_with_a_peer_of_0_4_0");
+    let released = released_programs!();
     let peer = Solo::prepare("old")?.by(&released.peer);
     let _running = peer.start()?;
     submit(&peer, "orders", b"first ")?;

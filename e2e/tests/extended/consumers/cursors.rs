@@ -40,8 +40,7 @@ pub(crate) fn a_cursor_is_moved_and_reports_its_lag(client: &Client) -> anyhow::
 pub(crate) fn a_worker_with_another_filter_waits_its_turn_and_skips_nothing(
     client: &Client,
 ) -> anyhow::Result<()> {
-    let peer = Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("office")?;
     let start = |name: &str, registers: &[&str]| {
         client.handle(&peer.api(), &json!({"registers": registers, "stop": peer.path().join(name)}))
     };
@@ -69,8 +68,7 @@ pub(crate) fn a_worker_with_another_filter_waits_its_turn_and_skips_nothing(
 pub(crate) fn a_worker_goes_on_when_its_failing_transaction_is_dropped(
     client: &Client,
 ) -> anyhow::Result<()> {
-    let peer = Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("office")?;
     submit_events(&peer, 0..3)?;
     let mut workers = [client.handle(&peer.api(), &json!({"bad": "event-0", "backoff": 0.2}))?];
     await_line(&mut workers[0], "failed event-0 2")?;

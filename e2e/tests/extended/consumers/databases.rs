@@ -8,7 +8,7 @@ use sorcha_e2e::libraries::Language;
 use sorcha_e2e::peer::Solo;
 
 use crate::consumers::STEP_MAX;
-use crate::consumers::client::Client;
+use crate::consumers::client::{Client, query_sqlite};
 use crate::consumers::handlers::handle_until;
 use crate::consumers::mock::{Mock, answer, batch};
 use crate::consumers::once::{administer, submit_events};
@@ -46,8 +46,7 @@ pub(crate) fn consume_and_prune(
     let too_young = prune(&api, "billing", 60_000)?;
     ensure!(too_young.code != Some(0), "an age below that of idempotency keys is accepted");
     // It stands for the peer after retention has deleted the transactions.
-    let emptied = Solo::prepare("emptied")?;
-    let _running = emptied.start()?;
+    let emptied = Solo::launch("emptied")?;
     for (cursor, left) in [("billing", 4), ("stock", 0)] {
         assert_eq!(prune(&emptied.api(), cursor, PRUNE_AGE)?.ok()?.text(), "0\n", "{cursor}");
         for (api, deleted) in [(&api, "0\n"), (&emptied.api(), "4\n")] {
@@ -63,11 +62,10 @@ pub(crate) fn consume_and_prune(
 pub(crate) fn consume_commits_each_transaction_once_and_its_records_are_pruned(
     client: &Client,
 ) -> anyhow::Result<()> {
-    let peer = Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("office")?;
     let database = peer.path().join("handled.db");
     consume_and_prune(client, &peer, &database.display().to_string(), |statement| {
-        client.query_sqlite(&database, statement)
+        query_sqlite(&database, statement)
     })?;
 
     if matches!(client.language, Language::Python | Language::TypeScript) {
@@ -85,10 +83,9 @@ pub(crate) fn consume_commits_each_transaction_once_and_its_records_are_pruned(
 pub(crate) fn pruning_keeps_the_records_on_every_page_although_the_peer_changes(
     client: &Client,
 ) -> anyhow::Result<()> {
-    let peer = Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("office")?;
     let database = peer.path().join("handled.db");
-    let query = |statement: &str| client.query_sqlite(&database, statement);
+    let query = |statement: &str| query_sqlite(&database, statement);
     let options = json!({"database": database, "olderThan": PRUNE_AGE}).to_string();
     submit_events(&peer, 0..4)?;
     handle_until(client, &peer.api(), "billing", json!({"database": database}), "done event-3")?;

@@ -115,8 +115,7 @@ fn take(api: &str, cursor: &str, options: &str) -> anyhow::Result<Vec<String>> {
 #[test]
 fn consumers_of_one_cursor_get_no_gap_for_an_erased_body_and_erasures_only_if_they_ask() -> anyhow::Result<()>
 {
-    let peer = Solo::prepare("member")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("member")?;
     let api = peer.api();
     peer.cli(&["register", "create", "customers", "--members", "member"])?.ok()?;
     let cursors = [("upgraded", ""), ("mixed", "&erasures=true")];

@@ -156,7 +156,7 @@ pub(crate) fn a_submission_that_overtook_its_first_attempt_is_handled_once(
     await_while(&mut [consumer], "both transactions are delivered", |workers| {
         count_delivered(&workers[0]) >= 2
     })?;
-    assert_eq!(count_handled(client, &database)?, (1, 1));
+    assert_eq!(count_handled(&database)?, (1, 1));
     Ok(())
 }
 
@@ -257,16 +257,13 @@ pub(crate) fn each_order_is_handled_once_while_peers_stop_die_and_freeze(
         published += workers.remove(1).finish(STEP_MAX)?.ok()?.text().lines().count() as u32;
     }
     let handled = wait::until("every order is handled", STEP_MAX, || {
-        count_handled(client, &database).ok().filter(|(_, different)| *different >= published)
+        count_handled(&database).ok().filter(|(_, different)| *different >= published)
     });
     assert_eq!(handled.with_context(|| workers[0].errors())?, (published, published));
     let repeated = count_delivered(&workers[0]).saturating_sub(published);
-    figure(
-        client.test,
-        &format!(
-            "{:?}: {published} orders, {repeated} repeated; pauses: {}",
-            client.language,
-            pauses.join(", ")
-        ),
-    )
+    figure(&format!(
+        "{:?}: {published} orders, {repeated} repeated; pauses: {}",
+        client.language,
+        pauses.join(", ")
+    ))
 }

@@ -27,8 +27,7 @@ fn prepare_small_pool(clock: &Clock) -> anyhow::Result<Pool> {
 }
 
 pub(crate) fn a_gap_survives_a_new_disk_of_the_serving_peer(client: &Client) -> anyhow::Result<()> {
-    let folder = tempfile::tempdir()?;
-    let clock = Clock::make(folder.path())?;
+    let clock = Clock::new()?;
     // Retention removes nothing that is younger than a minute, so the test begins in the past.
     clock.set(-3_600)?;
     let pool = prepare_small_pool(&clock)?;

@@ -87,8 +87,7 @@ pub(crate) fn stopping_consume_finishes_running_handlers_and_returns_the_rest(
 }
 
 pub(crate) fn a_slow_handler_and_a_failing_one_hold_up_no_other(client: &Client) -> anyhow::Result<()> {
-    let peer = Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("office")?;
     let hold = tempfile::NamedTempFile::new()?;
     submit_events(&peer, 0..10)?;
     let options = json!({
@@ -110,8 +109,7 @@ pub(crate) fn a_slow_handler_and_a_failing_one_hold_up_no_other(client: &Client)
 }
 
 pub(crate) fn the_order_survives_a_killed_worker(client: &Client) -> anyhow::Result<()> {
-    let peer = Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("office")?;
     submit_events(&peer, 0..1)?;
     let hanging = json!({"slow": ["event-0"], "hold": peer.config_file(), "lease": ENDLESS_LEASE});
     let mut first = client.handle(&peer.api(), &hanging)?;

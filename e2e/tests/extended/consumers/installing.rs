@@ -3,10 +3,11 @@
 use std::process::Command;
 
 use anyhow::ensure;
+use sorcha_e2e::files::{read_source, repository};
 use sorcha_e2e::libraries::Language;
 use sorcha_e2e::programs;
 
-use crate::consumers::client::{Client, repository};
+use crate::consumers::client::Client;
 
 /// Builds and runs the C# files of the current directory.
 const RUN_DOTNET_TESTS: &str = r#"export DOTNET_CLI_TELEMETRY_OPTOUT=1 DOTNET_SYSTEM_GLOBALIZATION_INVARIANT=1 NUGET_PACKAGES="$BUILT/packages"
@@ -17,10 +18,10 @@ const RUN_DOTNET_TESTS: &str = r#"export DOTNET_CLI_TELEMETRY_OPTOUT=1 DOTNET_SY
 
 pub(crate) fn the_go_library_installs_without_a_module_proxy(_: &Client) -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
-    let readme = repository().join("clients/go/README.md");
+    let readme = repository("clients/go/README.md");
     let readme = std::fs::read_to_string(readme)?;
     let commands: Vec<&str> = readme.lines().filter(|line| line.starts_with("    go ")).collect();
-    std::os::unix::fs::symlink(repository(), directory.path().join("sorcha"))?;
+    std::os::unix::fs::symlink(repository(""), directory.path().join("sorcha"))?;
     let program = "package main\nimport peer \"sorcha.org/peer\"\nfunc main() { peer.FromEnv() }\n";
     std::fs::write(directory.path().join("main.go"), program)?;
     let script = format!("go mod init shop\n{}\ngo list -buildvcs=false -deps .", commands.join("\n"));
@@ -33,7 +34,7 @@ pub(crate) fn the_go_library_installs_without_a_module_proxy(_: &Client) -> anyh
 
 /// The first fenced block below a heading of a page of this repository.
 pub(crate) fn read_code_block(page: &str, heading: &str) -> anyhow::Result<String> {
-    let text = std::fs::read_to_string(repository().join(page))?;
+    let text = read_source(page)?;
     let section = text.lines().skip_while(|line| *line != heading);
     let block: Vec<&str> = section
         .skip_while(|line| !line.starts_with("```"))
@@ -77,7 +78,7 @@ pub(crate) fn the_unit_test_of_the_readme_passes(client: &Client) -> anyhow::Res
 
 pub(crate) fn the_tests_of_the_library_pass(client: &Client) -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
-    std::os::unix::fs::symlink(repository().join("clients"), directory.path().join("clients"))?;
+    std::os::unix::fs::symlink(repository("clients"), directory.path().join("clients"))?;
     let script = match client.language {
         Language::Python => r#"cd clients/python/tests; "$PROGRAM" -B -S -m unittest"#.to_owned(),
         Language::TypeScript => {

@@ -49,7 +49,7 @@ impl Workers<'_> {
     /// Different events in the database; 0 while it has no table, or was copied during a commit.
     fn handled(&self) -> u32 {
         std::thread::sleep(COUNT_PAUSE);
-        count_handled(self.client, &self.database()).map_or(0, |(_, different)| different)
+        count_handled(&self.database()).map_or(0, |(_, different)| different)
     }
 
     /// Kills a publisher if it runs, and starts one that continues up to `count`.
@@ -130,10 +130,10 @@ pub(crate) fn each_event_is_handled_once_while_everything_is_killed(client: &Cli
     let all = rounds * PUBLISHERS * ROUND_EVENTS;
     workers.await_progress("every event is handled", |workers| workers.handled() == all)?;
     workers.consumers.clear();
-    let (counted, different) = count_handled(client, &workers.database())?;
+    let (counted, different) = count_handled(&workers.database())?;
     ensure!(
         (counted, different) == (all, all),
         "of {all}, {counted} were handled and {different} are different"
     );
-    figure(client.test, &format!("{all} events, {kills} kills, {:.0} s", began.elapsed().as_secs_f64()))
+    figure(&format!("{all} events, {kills} kills, {:.0} s", began.elapsed().as_secs_f64()))
 }

@@ -21,8 +21,7 @@ pub(crate) fn read_cursor(peer: &Solo) -> Value {
 pub(crate) fn a_handler_that_takes_longer_than_the_lease_keeps_its_batch(
     client: &Client,
 ) -> anyhow::Result<()> {
-    let peer = Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("office")?;
     submit_events(&peer, 0..20)?;
     let options = json!({"batches": true, "lease": LEASE, "slow": "event-3", "seconds": LEASE + 2});
     let mut workers = [client.work(&peer.api(), &options)?, client.work(&peer.api(), &options)?];
@@ -37,8 +36,7 @@ pub(crate) fn a_handler_that_takes_longer_than_the_lease_keeps_its_batch(
 }
 
 pub(crate) fn progress_within_a_batch_survives_a_kill(client: &Client) -> anyhow::Result<()> {
-    let peer = Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("office")?;
     submit_events(&peer, 0..5)?;
     let first = client.work(&peer.api(), &json!({"lease": LEASE, "slow": "event-3", "seconds": 3_000}))?;
     await_while(&mut [first], "three events are acknowledged", |_| read_cursor(&peer)["behind"] == 2)?;
@@ -50,8 +48,7 @@ pub(crate) fn progress_within_a_batch_survives_a_kill(client: &Client) -> anyhow
 }
 
 pub(crate) fn a_lost_lease_is_reported_and_its_rest_is_left(client: &Client) -> anyhow::Result<()> {
-    let peer = Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("office")?;
     submit_events(&peer, 0..3)?;
     let hold = tempfile::NamedTempFile::new()?;
     let mut workers =
@@ -70,8 +67,7 @@ pub(crate) fn a_lost_lease_is_reported_and_its_rest_is_left(client: &Client) -> 
 }
 
 pub(crate) fn a_handler_that_hangs_loses_its_batch(client: &Client) -> anyhow::Result<()> {
-    let peer = Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("office")?;
     submit_events(&peer, 0..1)?;
     let hanging = json!({"lease": 1, "workMax": 1, "slow": "event-0", "seconds": 3_000});
     let mut workers = vec![client.work(&peer.api(), &hanging)?];

@@ -1,7 +1,7 @@
 //! A client without a token uses that of the peer on its machine, and sends it to no other address.
 
 use anyhow::ensure;
-use sorcha_e2e::{needs, skip};
+use sorcha_e2e::{needs, require};
 
 use crate::consumers::client::Client;
 
@@ -19,9 +19,7 @@ fn record_requests(client: &Client, token: &str, status: &str, address: &str) ->
 pub(crate) fn the_token_of_the_machine_goes_only_to_the_default_address(
     client: &Client,
 ) -> anyhow::Result<()> {
-    if let Err(reason) = needs::root() {
-        skip!(client.test, reason);
-    }
+    require!(needs::root());
     let application = client.with_token("own");
     for (client, token, address, expected) in [
         (client, "admin", "127.0.0.1:7451", "127.0.0.1:7451 Bearer admin\n"),

@@ -17,8 +17,7 @@ use crate::consumers::once::{administer, count_handled, submit_events};
 const EVENTS: u32 = 5;
 
 pub(crate) fn a_body_is_published_as_it_is_or_refused(client: &Client) -> anyhow::Result<()> {
-    let peer = Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("office")?;
     let file = peer.path().join("order.txt");
     std::fs::write(&file, "Müller")?;
     let output = client.run(["bodies", &peer.api(), "-", &file.display().to_string()])?.ok()?.text();
@@ -36,8 +35,7 @@ pub(crate) fn a_body_is_published_as_it_is_or_refused(client: &Client) -> anyhow
 pub(crate) fn a_loop_that_is_entered_again_gets_what_it_had_not_finished(
     client: &Client,
 ) -> anyhow::Result<()> {
-    let peer = Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("office")?;
     submit_events(&peer, 0..EVENTS)?;
     for how in ["single", "batches"] {
         let output = client.run(["again", &peer.api(), how, "event-4"])?.ok()?.text();
@@ -84,15 +82,14 @@ pub(crate) fn once_gives_a_failed_transaction_again_and_no_other(client: &Client
     let directory = tempfile::tempdir()?;
     let database = directory.path().join("handled.db");
     let rows = bill_with_failures(client, &database.display().to_string())?;
-    assert_eq!(count_handled(client, &database)?, (rows, rows));
+    assert_eq!(count_handled(&database)?, (rows, rows));
     Ok(())
 }
 
 pub(crate) fn a_key_or_register_that_is_no_text_is_converted_or_refused(
     client: &Client,
 ) -> anyhow::Result<()> {
-    let peer = Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("office")?;
     let output = client.run(["keys", &peer.api(), "-", "-"])?.ok()?.text();
     let lines: Vec<&str> = output.lines().collect();
     ensure!(lines.len() == 5, "{output}");

@@ -41,6 +41,7 @@ use std::thread::ScopedJoinHandle;
 use std::time::Duration;
 
 use sorcha_e2e::libraries::Language;
+use sorcha_e2e::{require, test_thread};
 
 use crate::consumers::client::Client;
 
@@ -58,8 +59,7 @@ macro_rules! suite {
             $(
                 #[test]
                 fn $case() -> anyhow::Result<()> {
-                    let test = concat!(stringify!($name), "::", stringify!($case));
-                    crate::consumers::run_case(crate::consumers::Language::$language, test, crate::consumers::$module::$case)
+                    crate::consumers::run_case(crate::consumers::Language::$language, stringify!($name), crate::consumers::$module::$case)
                 }
             )*
         }
@@ -73,7 +73,7 @@ macro_rules! side_by_side {
             $(
                 #[test]
                 fn $case() -> anyhow::Result<()> {
-                    crate::consumers::run_in_all(concat!("all::", stringify!($case)), crate::consumers::$module::$case)
+                    crate::consumers::run_in_all(crate::consumers::$module::$case)
                 }
             )*
         }
@@ -82,16 +82,16 @@ macro_rules! side_by_side {
 
 type Case = fn(&Client) -> anyhow::Result<()>;
 
-fn run_case(language: Language, test: &'static str, case: Case) -> anyhow::Result<()> {
-    match Client::current(language, test)? {
-        Ok(client) if test.starts_with("asyncio::") => case(&client.with("ASYNC", "1")),
-        Ok(client) if test.starts_with("command::") => case(&client.for_command()),
-        Ok(client) => case(&client),
-        Err(reason) => sorcha_e2e::skip!(test, reason),
+fn run_case(language: Language, suite: &str, case: Case) -> anyhow::Result<()> {
+    let client = require!(Client::current(language)?);
+    match suite {
+        "asyncio" => case(&client.with("ASYNC", "1")),
+        "command" => case(&client.for_command()),
+        _ => case(&client),
     }
 }
 
-fn run_in_all(test: &'static str, case: Case) -> anyhow::Result<()> {
+fn run_in_all(case: Case) -> anyhow::Result<()> {
     let mut languages = vec![Language::Python, Language::TypeScript, Language::Go, Language::DotNet];
     if let Ok(wanted) = std::env::var("SORCHA_TEST_LANGUAGE") {
         languages.retain(|language| format!("{language:?}").eq_ignore_ascii_case(&wanted));
@@ -101,9 +101,10 @@ fn run_in_all(test: &'static str, case: Case) -> anyhow::Result<()> {
         );
     }
     let failures: Vec<String> = std::thread::scope(|scope| {
+        let start = |language| test_thread().spawn_scoped(scope, move || run_case(language, "all", case));
         let threads: Vec<_> = languages
             .into_iter()
-            .map(|language| (language, scope.spawn(move || run_case(language, test, case))))
+            .map(|language| (language, start(language).expect("threads can be started")))
             .collect();
         let failure = |(language, thread): (_, ScopedJoinHandle<'_, _>)| {
             let result = thread.join().unwrap_or_else(|_| Err(anyhow::anyhow!("an assertion has failed")));

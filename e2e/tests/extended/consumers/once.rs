@@ -5,13 +5,14 @@ use std::path::Path;
 use anyhow::{Context as _, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::Value;
+use sorcha_e2e::files::read_source;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::plain::{Answer, Connection};
 use sorcha_e2e::released::released;
 use sorcha_e2e::wait;
 
 use crate::consumers::STEP_MAX;
-use crate::consumers::client::{Client, await_while, repository};
+use crate::consumers::client::{Client, await_while, query_sqlite};
 use crate::consumers::mock::{Mock, answer, batch, transaction};
 
 /// A peer without `listen.tokenFile` ignores it.
@@ -25,7 +26,6 @@ pub(crate) fn administer(peer: &Solo, method: &str, path: &str, body: &str) -> a
     Ok(answer)
 }
 
-/// Submits an event for each number.
 pub(crate) fn submit_events(peer: &Solo, numbers: std::ops::Range<u32>) -> anyhow::Result<()> {
     for number in numbers {
         administer(peer, "POST", "/v1/transactions?register=events", &format!("event-{number}"))?;
@@ -34,7 +34,7 @@ pub(crate) fn submit_events(peer: &Solo, numbers: std::ops::Range<u32>) -> anyho
 }
 
 /// Events in a worker's database, and how many of them are different.
-pub(crate) fn count_handled(client: &Client, database: &Path) -> anyhow::Result<(u32, u32)> {
+pub(crate) fn count_handled(database: &Path) -> anyhow::Result<(u32, u32)> {
     // A copy, so that the count does not compete with the worker for SQLite's locks.
     let directory = tempfile::tempdir()?;
     for suffix in ["", "-journal", "-wal"] {
@@ -43,7 +43,7 @@ pub(crate) fn count_handled(client: &Client, database: &Path) -> anyhow::Result<
         }
     }
     let statement = "SELECT count(*), count(DISTINCT event) FROM handled";
-    let text = client.query_sqlite(&directory.path().join("copy"), statement)?;
+    let text = query_sqlite(&directory.path().join("copy"), statement)?;
     let (all, different) = text.trim().split_once(' ').context("two numbers")?;
     Ok((all.parse()?, different.parse()?))
 }
@@ -73,7 +73,7 @@ pub(crate) fn consume(client: &Client, peer: &Solo, cursor: &str) -> anyhow::Res
         has_ended.then_some(())
     })?;
     worker.finish(STEP_MAX)?;
-    Ok((count_handled(client, &database)?.0, errors))
+    Ok((count_handled(&database)?.0, errors))
 }
 
 pub(crate) fn cursors_that_share_a_database_each_get_every_event_once(client: &Client) -> anyhow::Result<()> {
@@ -187,7 +187,7 @@ pub(crate) fn a_duplicate_is_dropped_and_a_reused_key_is_not(client: &Client) ->
     let database = directory.path().join("handled.db");
     for (cursor, handled) in [("billing", 4), ("stock", 8)] {
         consume_duplicates(client, cursor, &database.display().to_string())?;
-        assert_eq!(count_handled(client, &database)?, (handled, 4), "{cursor}");
+        assert_eq!(count_handled(&database)?, (handled, 4), "{cursor}");
     }
     Ok(())
 }
@@ -201,16 +201,16 @@ pub(crate) fn the_first_table_of_once_keeps_working(client: &Client) -> anyhow::
     let events: Vec<Value> = transactions.lines().map(serde_json::from_str).collect::<Result<_, _>>()?;
     let consume = |cursor: &str| -> anyhow::Result<(u32, String)> {
         let errors = consume_twice(client, cursor, &database.display().to_string(), events.clone())?;
-        Ok((count_handled(client, &database)?.0, errors))
+        Ok((count_handled(&database)?.0, errors))
     };
     assert_eq!(consume("billing")?.0, 15);
     let (handled, errors) = consume("stock")?;
     ensure!(handled == 20 && errors.contains("once skips"), "{handled}: {errors}");
 
-    let readme = std::fs::read_to_string(repository().join("clients/README.md"))?;
+    let readme = read_source("clients/README.md")?;
     let assign =
         readme.lines().find(|line| line.starts_with("    INSERT")).context("the README's statement")?;
-    client.query_sqlite(&database, assign)?;
+    query_sqlite(&database, assign)?;
     for cursor in ["stock", "billing"] {
         let (handled, errors) = consume(cursor)?;
         ensure!(handled == 30 && !errors.contains("once skips"), "{cursor}: {handled}: {errors}");

@@ -27,8 +27,7 @@ pub(crate) fn count_different(workers: &[Worker], outcome: &str) -> usize {
 }
 
 pub(crate) fn one_bad_order_is_parked_and_the_others_are_done(client: &Client) -> anyhow::Result<()> {
-    let peer = &Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = &Solo::launch("office")?;
     let each = ORDERS / SUBMITTERS;
     std::thread::scope(|scope| {
         let spawn = |part: u32| scope.spawn(move || submit_events(peer, part * each..(part + 1) * each));
@@ -50,8 +49,7 @@ pub(crate) fn one_bad_order_is_parked_and_the_others_are_done(client: &Client) -
 }
 
 pub(crate) fn nothing_is_parked_in_an_outage(client: &Client) -> anyhow::Result<()> {
-    let peer = Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("office")?;
     let outage = peer.path().join("outage");
     submit_events(&peer, 0..10)?;
     std::fs::write(&outage, "")?;

@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use serde_json::json;
+use sorcha_e2e::files::repository;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::worker::Worker;
-use sorcha_e2e::{ports, programs, skip, wait};
+use sorcha_e2e::{ports, programs, require, wait};
 
 use crate::consumers::STEP_MAX;
-use crate::consumers::client::{Client, await_line, await_while, repository};
+use crate::consumers::client::{Client, await_line, await_while};
 use crate::consumers::databases::consume_and_prune;
 use crate::consumers::installing::read_code_block;
 use crate::consumers::leases::read_cursor;
@@ -54,12 +55,14 @@ struct Postgres {
 
 impl Postgres {
     /// The directory of the server's programs: on the PATH, or where Debian puts them.
-    fn find() -> Option<PathBuf> {
+    fn find() -> Result<PathBuf, &'static str> {
         let debian = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
         let path = std::env::var_os("PATH").unwrap_or_default();
         let mut directories =
             debian.map(|version| version.path().join("bin")).chain(std::env::split_paths(&path));
-        directories.find(|directory| ["initdb", "psql"].iter().all(|name| directory.join(name).is_file()))
+        let has_programs =
+            |directory: &PathBuf| ["initdb", "psql"].iter().all(|name| directory.join(name).is_file());
+        directories.find(has_programs).ok_or("PostgreSQL is missing: run `cargo xtask test --install`")
     }
 
     fn start(programs: PathBuf) -> anyhow::Result<Self> {
@@ -141,9 +144,7 @@ fn unprivileged(program: &Path, directory: &Path) -> Command {
 pub(crate) fn once_survives_a_race_for_its_tables_and_failures_and_drops_duplicates(
     client: &Client,
 ) -> anyhow::Result<()> {
-    let Some(programs) = Postgres::find() else {
-        skip!(client.test, "PostgreSQL is missing: run `cargo xtask test --install`");
-    };
+    let programs = require!(Postgres::find());
     let postgres = Postgres::start(programs)?;
     postgres.query("CREATE TABLE handled (event TEXT)")?;
     let mut rival = [Worker::start(&postgres.psql(&RIVAL))?];
@@ -220,12 +221,9 @@ fn consume_in_opposite_orders(client: &Client, postgres: &Postgres, url: &str) -
 pub(crate) fn migrated_tables_serve_a_role_that_may_create_none_without_deadlocks(
     client: &Client,
 ) -> anyhow::Result<()> {
-    let Some(programs) = Postgres::find() else {
-        skip!(client.test, "PostgreSQL is missing: run `cargo xtask test --install`");
-    };
+    let programs = require!(Postgres::find());
     let postgres = Postgres::start(programs)?;
-    let peer = Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("office")?;
     postgres.query(
         "REVOKE CREATE ON SCHEMA public FROM PUBLIC; CREATE ROLE billing LOGIN;
          CREATE TABLE handled (event TEXT); GRANT INSERT ON handled TO billing",
@@ -248,11 +246,9 @@ pub(crate) fn migrated_tables_serve_a_role_that_may_create_none_without_deadlock
 }
 
 pub(crate) fn frameworks_commit_each_transaction_once(client: &Client) -> anyhow::Result<()> {
-    let Some(programs) = Postgres::find() else {
-        skip!(client.test, "PostgreSQL is missing: run `cargo xtask test --install`");
-    };
+    let programs = require!(Postgres::find());
     let postgres = Postgres::start(programs)?;
-    let tests = repository().join("clients/python/tests");
+    let tests = repository("clients/python/tests");
     let script = r#""$PROGRAM" -B -S -m unittest frameworks"#;
     client.with("DATABASE_URL", &postgres.url).run_script(script, &tests)?.ok()?;
     Ok(())
@@ -262,12 +258,9 @@ pub(crate) fn frameworks_commit_each_transaction_once(client: &Client) -> anyhow
 pub(crate) fn a_missing_database_is_reported_and_a_restart_is_outlasted(
     client: &Client,
 ) -> anyhow::Result<()> {
-    let Some(programs) = Postgres::find() else {
-        skip!(client.test, "PostgreSQL is missing: run `cargo xtask test --install`");
-    };
+    let programs = require!(Postgres::find());
     let mut postgres = Postgres::start(programs)?;
-    let peer = Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("office")?;
     submit_events(&peer, 0..2)?;
     let url = postgres.url.replace("/postgres?", "/shop?");
     let options = json!({"database": url, "concurrency": 2, "backoff": 0.2});
@@ -299,12 +292,9 @@ pub(crate) fn a_missing_database_is_reported_and_a_restart_is_outlasted(
 
 /// Few errors of a driver quote its connection string, so the test lets the server's error quote them.
 pub(crate) fn the_peer_gets_the_error_of_a_database_without_passwords(client: &Client) -> anyhow::Result<()> {
-    let Some(programs) = Postgres::find() else {
-        skip!(client.test, "PostgreSQL is missing: run `cargo xtask test --install`");
-    };
+    let programs = require!(Postgres::find());
     let postgres = Postgres::start(programs)?;
-    let peer = Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("office")?;
     postgres.query("CREATE TABLE handled (event TEXT)")?;
     submit_events(&peer, 0..1)?;
     let mut workers = [client.handle(&peer.api(), &json!({"database": postgres.url, "backoff": 0.2}))?];

@@ -51,8 +51,7 @@ pub(crate) fn a_gap_is_acknowledged_only_after_it_is_handled(client: &Client) ->
 }
 
 pub(crate) fn private_transactions_are_marked(client: &Client) -> anyhow::Result<()> {
-    let peer = Solo::prepare("member")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("member")?;
     peer.cli(&["register", "create", "orders", "--members", "member"])?.ok()?;
     peer.cli(&["register", "create-open", "news"])?.ok()?;
     for register in ["news", "solo.test/orders"] {
@@ -142,7 +141,7 @@ pub(crate) fn batches_are_read_at_a_measured_rate(client: &Client) -> anyhow::Re
     rates.sort_by(f64::total_cmp);
     let median = rates[rounds / 2];
     ensure!(!is_measured || median >= READ_RATE_MIN, "{rates:.0?} a second");
-    figure(client.test, &format!("{count} events of 200 bytes read at {median:.0} a second"))
+    figure(&format!("{count} events of 200 bytes read at {median:.0} a second"))
 }
 
 pub(crate) fn a_subscription_ends_when_it_is_cancelled_in_an_outage(client: &Client) -> anyhow::Result<()> {

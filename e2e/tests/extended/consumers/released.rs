@@ -4,11 +4,12 @@
 use std::path::Path;
 
 use anyhow::Context as _;
+use sorcha_e2e::files::repository;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::released::Release;
 use sorcha_e2e::{released_programs, released_sources};
 
-use crate::consumers::client::{Client, repository};
+use crate::consumers::client::Client;
 use crate::consumers::once::{consume, submit_events};
 use crate::consumers::{Case, cursors, fetching, handlers, headers, leases, many, once, reading, submitting};
 
@@ -42,27 +43,26 @@ fn released_worker(
     released: &Path,
     library: &Path,
 ) -> anyhow::Result<Client> {
-    Client::build(client.language, client.test, variant, released, library)?.map_err(anyhow::Error::msg)
+    Client::build(client.language, variant, released, library)?.map_err(anyhow::Error::msg)
 }
 
 pub(crate) fn the_common_cases_pass_at_a_peer_of_0_4_0(client: &Client) -> anyhow::Result<()> {
-    let released = released_programs!(client.test);
+    let released = released_programs!();
     run_common_cases(&client.against(&released.peer))
 }
 
 pub(crate) fn the_library_of_0_4_0_passes_the_common_cases(client: &Client) -> anyhow::Result<()> {
-    let sources = released_sources!(client.test, Release::LATEST, &SOURCES);
-    run_common_cases(&released_worker(client, Release::LATEST.commit(), sources.path(), sources.path())?)
+    let sources = released_sources!(Release::Latest, &SOURCES);
+    run_common_cases(&released_worker(client, Release::Latest.commit(), sources.path(), sources.path())?)
 }
 
 pub(crate) fn programs_of_0_4_0_work_with_both_libraries(client: &Client) -> anyhow::Result<()> {
-    let sources = released_sources!(client.test, Release::LATEST, &SOURCES);
+    let sources = released_sources!(Release::Latest, &SOURCES);
     for (variant, library) in
-        [(Release::LATEST.commit(), sources.path()), ("upgraded-from-0.4.0", &repository())]
+        [(Release::Latest.commit(), sources.path()), ("upgraded-from-0.4.0", &repository(""))]
     {
         let program = released_worker(client, variant, sources.path(), library)?;
-        let peer = Solo::prepare("office")?;
-        let _running = peer.start()?;
+        let peer = Solo::launch("office")?;
         // The second run repeats the keys of the first.
         let state = peer.path().join("publisher");
         for count in ["10", "20"] {

@@ -66,7 +66,7 @@ pub(crate) fn clients_leave_a_peer_that_is_cut_off_and_return_if_no_other_is_lef
     direct.run(["publish", "env", &file("offline"), "40"])?.ok()?;
     ensure!(stopwatch.elapsed_without_load() < PAUSE_MAX, "offline work took {:?}", stopwatch.elapsed());
     await_line(&mut workers[0], "done offline-39")?;
-    figure(client.test, &format!("{:?}: a pause of {pause:.1?}", client.language))
+    figure(&format!("{:?}: a pause of {pause:.1?}", client.language))
 }
 
 pub(crate) fn submissions_without_holders_leave_a_peer_that_is_alone(client: &Client) -> anyhow::Result<()> {

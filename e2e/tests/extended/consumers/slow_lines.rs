@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use serde_json::json;
-use sorcha_e2e::lab::{self, Host, Lab};
-use sorcha_e2e::{skip, wait};
+use sorcha_e2e::lab::Host;
+use sorcha_e2e::{lab_or_skip, wait};
 use sorcha_stopwatch::Stopwatch;
 
 use crate::consumers::STEP_MAX;
@@ -16,14 +16,8 @@ use crate::consumers::submitting::submit_body;
 use crate::consumers::workers::read_only_cursor;
 
 /// Runs a case with one peer on a host of its own, whose loopback is the line.
-fn run_on_host(
-    test: &str,
-    case: impl FnOnce(&Host, &Pool) -> anyhow::Result<()> + Send,
-) -> anyhow::Result<()> {
-    if let Some(reason) = lab::lacks(&["tc"]) {
-        skip!(test, reason);
-    }
-    let lab = Lab::new()?;
+fn run_on_host(case: impl FnOnce(&Host, &Pool) -> anyhow::Result<()> + Send) -> anyhow::Result<()> {
+    let lab = lab_or_skip!("tc");
     let host = lab.public.host()?;
     host.script(
         "ip link set lo mtu 1500 gso_max_segs 1; echo 4096 1000000 4000000 >/proc/sys/net/ipv4/tcp_wmem",
@@ -50,7 +44,7 @@ fn count_bytes() -> anyhow::Result<usize> {
 }
 
 pub(crate) fn a_slow_upload_that_waits_for_holders_is_sent_once(client: &Client) -> anyhow::Result<()> {
-    run_on_host(client.test, |host, pool| {
+    run_on_host(|host, pool| {
         throttle(host, 256)?;
         let body = vec![b'x'; 250_000];
         let before = count_bytes()?;
@@ -63,7 +57,7 @@ pub(crate) fn a_slow_upload_that_waits_for_holders_is_sent_once(client: &Client)
 }
 
 pub(crate) fn a_peer_that_dies_during_a_slow_upload_is_noticed(client: &Client) -> anyhow::Result<()> {
-    run_on_host(client.test, |host, pool| {
+    run_on_host(|host, pool| {
         throttle(host, 256)?;
         let file = pool.peers[0].path().join("film");
         std::fs::write(&file, vec![b'x'; 2_000_000])?;
@@ -84,7 +78,7 @@ pub(crate) fn a_peer_that_dies_during_a_slow_upload_is_noticed(client: &Client) 
 
 /// Lets a worker take these transactions as one batch, and watches its lease of 12 s during the download.
 fn download_batch(client: &Client, count: usize, body_bytes: usize) -> anyhow::Result<()> {
-    run_on_host(client.test, |host, pool| {
+    run_on_host(|host, pool| {
         let peer = &pool.peers[0];
         for _ in 0..count {
             administer(peer, "POST", "/v1/transactions?register=events", &"x".repeat(body_bytes))?;
@@ -125,7 +119,7 @@ pub(crate) fn a_large_body_whose_download_outlasts_its_lease_comes_once(
 
 #[test]
 fn commands_transfer_a_body_for_longer_than_their_timeout() -> anyhow::Result<()> {
-    run_on_host("commands_transfer_a_body_for_longer_than_their_timeout", |host, pool| {
+    run_on_host(|host, pool| {
         let peer = &pool.peers[0];
         let file = peer.path().join("film").display().to_string();
         std::fs::write(&file, vec![b'x'; 250_000])?;

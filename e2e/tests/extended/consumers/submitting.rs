@@ -101,8 +101,7 @@ pub(crate) fn an_answer_without_an_id_is_no_success(client: &Client) -> anyhow::
 }
 
 pub(crate) fn a_redirect_that_keeps_the_method_is_followed(client: &Client) -> anyhow::Result<()> {
-    let peer = Solo::prepare("behind-a-proxy")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("behind-a-proxy")?;
     let redirect = format!("307 Temporary Redirect\r\nLocation: http://{}/v1/transactions", peer.api());
     let proxy = Mock::start(move |_| answer(&redirect, ""))?;
     let result = submit(client, &proxy.address, &json!({"patience": 5}))?;
@@ -111,8 +110,7 @@ pub(crate) fn a_redirect_that_keeps_the_method_is_followed(client: &Client) -> a
 }
 
 pub(crate) fn a_private_submission_is_private_or_refused(client: &Client) -> anyhow::Result<()> {
-    let peer = Solo::prepare("member")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("member")?;
     let api = peer.api();
     peer.cli(&["register", "create", "orders", "--members", "member"])?.ok()?;
     for register in ["", "orders", "news", "other.test/orders", "solo.test/invoices"] {

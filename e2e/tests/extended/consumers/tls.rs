@@ -2,10 +2,11 @@
 
 use anyhow::ensure;
 use serde_json::json;
+use sorcha_e2e::files::repository;
 use sorcha_e2e::wait;
 
 use crate::consumers::STEP_MAX;
-use crate::consumers::client::{Client, await_while, printed, repository};
+use crate::consumers::client::{Client, await_while, printed};
 use crate::consumers::mock::{Mock, answer};
 use crate::consumers::once::{administer, submit_events};
 use crate::consumers::pool::{Pool, TOKEN};
@@ -146,7 +147,7 @@ pub(crate) fn a_running_worker_follows_a_rotated_token(client: &Client) -> anyho
 pub(crate) fn process_pools_and_gunicorn_with_gevent_work(client: &Client) -> anyhow::Result<()> {
     let pool = Pool::prepare(1)?;
     let _running = pool.start()?;
-    let tests = repository().join("clients/python/tests");
+    let tests = repository("clients/python/tests");
     pool.connect(client, 0).run_script(r#""$PROGRAM" -B -S -m unittest processes"#, &tests)?.ok()?;
     Ok(())
 }

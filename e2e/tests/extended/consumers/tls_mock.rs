@@ -16,7 +16,6 @@ use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use crate::consumers::client::Client;
 use crate::consumers::mock::{STATUS, asks_for_status};
 
-/// A root certificate with its key.
 pub(crate) struct Root {
     pub(crate) pem: String,
     issuer: Issuer<'static, KeyPair>,

@@ -48,8 +48,7 @@ fn list_events(workers: &[Worker], outcome: &str) -> Vec<String> {
 }
 
 pub(crate) fn four_workers_share_the_jobs(client: &Client) -> anyhow::Result<()> {
-    let peer = Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("office")?;
     let start = |_| client.handle(&peer.api(), &json!({"parkAfter": 5, "seconds": 1}));
     let mut workers = (0..4).map(start).collect::<anyhow::Result<Vec<_>>>()?;
     await_while(&mut workers, "the peer knows four workers", |_| count_workers(&peer) == 4)?;
@@ -61,7 +60,7 @@ pub(crate) fn four_workers_share_the_jobs(client: &Client) -> anyhow::Result<()>
     ensure!(stopwatch.elapsed_without_load() < Duration::from_secs(8), "{result}");
     // The stopwatch runs slowly on a busy machine, where the time alone would accept one worker doing all.
     ensure!(shares.iter().sum::<usize>() == 24 && shares.iter().all(|share| *share <= 12), "{result}");
-    figure(client.test, &format!("{:?}: {result}", client.language))
+    figure(&format!("{:?}: {result}", client.language))
 }
 
 /// Stops the serving peer while one of two workers runs the first of three events. Returns the workers when
@@ -168,8 +167,7 @@ pub(crate) fn a_long_outage_starts_no_running_job_again(client: &Client) -> anyh
 }
 
 pub(crate) fn an_order_that_kills_its_worker_is_parked_alone(client: &Client) -> anyhow::Result<()> {
-    let peer = Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("office")?;
     let results = submit_together(&peer, 3)?;
     // The good orders still run when the bad one begins, and it never ends.
     let options = json!({
@@ -196,8 +194,7 @@ pub(crate) fn an_order_that_kills_its_worker_is_parked_alone(client: &Client) ->
 }
 
 pub(crate) fn a_success_after_the_lease_counts(client: &Client) -> anyhow::Result<()> {
-    let peer = Solo::prepare("office")?;
-    let _running = peer.start()?;
+    let peer = Solo::launch("office")?;
     submit_together(&peer, 2)?;
     let hold = NamedTempFile::new()?;
     let mut workers =

@@ -11,9 +11,9 @@ use serde_json::{Value, json};
 use sorcha_e2e::browser::Browser;
 use sorcha_e2e::network::Network;
 use sorcha_e2e::process::kill;
-use sorcha_e2e::{apiserver, figure, skip};
+use sorcha_e2e::{apiserver, figure, require};
 
-use super::{NO_BROWSER, NOTICED, page_contains, park_next, problem, submit_to};
+use super::{NOTICED, page_contains, park_next, problem, submit_to};
 
 /// Views of the network's page, and a text that each shows once it has loaded.
 const NETWORK_VIEWS: [(&str, &str); 2] = [("overview", "page-peers-2"), ("details", "page-peers-2")];
@@ -145,14 +145,10 @@ fn inspect_search(inspection: &mut Inspection, network: &Network) -> anyhow::Res
 
 #[test]
 fn every_view_fits_the_screen_and_has_no_serious_accessibility_fault() -> anyhow::Result<()> {
-    let Some(browser) = Browser::start(1280, 900)? else {
-        skip!("dashboard", NO_BROWSER);
-    };
+    let browser = require!(Browser::start(1280, 900)?);
     let axe =
         apiserver::built("axe-core/package/axe.min.js").and_then(|file| std::fs::read_to_string(file).ok());
-    let Some(axe) = axe else {
-        skip!("dashboard", "axe-core is not here: run `cargo xtask test --install`");
-    };
+    let axe = require!(axe.ok_or("axe-core is not here: run `cargo xtask test --install`"));
     let mut inspection = Inspection { browser, axe, faults: Vec::new() };
     let mut network = Network::start("page", 3)?;
     network.await_linked(3)?;
@@ -192,5 +188,5 @@ fn every_view_fits_the_screen_and_has_no_serious_accessibility_fault() -> anyhow
     inspected?;
     ensure!(inspection.faults.is_empty(), "{}", inspection.faults.join("\n"));
     let views = NETWORK_VIEWS.len() + PEER_VIEWS.len();
-    figure("dashboard", &format!("axe-core: nothing serious in {views} views, light and dark"))
+    figure(&format!("axe-core: nothing serious in {views} views, light and dark"))
 }

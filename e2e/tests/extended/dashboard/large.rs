@@ -10,10 +10,8 @@ use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 use sorcha_e2e::browser::Browser;
 use sorcha_e2e::network::Network;
-use sorcha_e2e::{figure, programs, skip};
+use sorcha_e2e::{figure, programs, require};
 use sorcha_stopwatch::Stopwatch;
-
-use super::NO_BROWSER;
 
 /// Until all peers are on the page, with optimised programs that have the machine to themselves.
 const LOADED: Duration = Duration::from_secs(3);
@@ -118,9 +116,7 @@ impl Drop for Piped {
 
 #[test]
 fn many_peers_are_soon_on_the_page() -> anyhow::Result<()> {
-    let Some(browser) = Browser::start(1280, 900)? else {
-        skip!("dashboard", NO_BROWSER);
-    };
+    let browser = require!(Browser::start(1280, 900)?);
     let (peers, limit) = asked_for();
     let shown = Shown::start(peers)?;
     let [network, peer] = &shown.pages;
@@ -156,7 +152,7 @@ fn many_peers_are_soon_on_the_page() -> anyhow::Result<()> {
             done.as_millis(),
             heap / 1e6
         );
-        figure("dashboard", &summary)?;
+        figure(&summary)?;
         let is_soon = if peers > APART_MAX { is_loaded_soon } else { is_answered_soon };
         if !(is_soon && done < DONE && heap < HEAP_BYTES) {
             missed.push(summary);

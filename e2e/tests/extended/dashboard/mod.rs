@@ -16,7 +16,7 @@ use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::bootstrap;
 use sorcha_e2e::plain::ask;
 use sorcha_e2e::process::kill;
-use sorcha_e2e::{skip, wait};
+use sorcha_e2e::{require, skip, wait};
 use sorcha_stopwatch::Stopwatch;
 
 /// What has happened is shown within this.
@@ -25,8 +25,6 @@ const SHOWN: Duration = Duration::from_secs(2);
 const NOTICED: Duration = Duration::from_secs(60);
 /// An absent member, and lag, are shown within this.
 const ABSENCE_SHOWN: Duration = Duration::from_secs(5);
-/// Why tests are skipped.
-const NO_BROWSER: &str = "ChromeDriver is not installed (`apt-get install chromium-driver`)";
 /// A text that would be markup, and would run, if it were taken for HTML.
 const HOSTILE: &str = "<img src=x onerror=document.title='taken'>";
 
@@ -91,9 +89,7 @@ fn await_shown(
 
 #[test]
 fn a_network_is_on_one_page_and_a_test_reaches_all_of_it() -> anyhow::Result<()> {
-    let Some(browser) = Browser::start(1280, 1100)? else {
-        skip!("dashboard", NO_BROWSER);
-    };
+    let browser = require!(Browser::start(1280, 1100)?);
     let mut network = Network::start("page", 3)?;
     network.await_linked(3)?;
     let address = network.dashboard()?;
@@ -131,9 +127,7 @@ fn a_network_is_on_one_page_and_a_test_reaches_all_of_it() -> anyhow::Result<()>
 
 #[test]
 fn any_peer_shows_which_members_are_away_and_how_far_they_are_behind() -> anyhow::Result<()> {
-    let Some(browser) = Browser::start(1280, 900)? else {
-        skip!("dashboard", NO_BROWSER);
-    };
+    let browser = require!(Browser::start(1280, 900)?);
     let alice = Solo::prepare("alice")?;
     let bob = alice.beside("bob")?;
     let carol = alice.beside("carol")?;
@@ -182,11 +176,8 @@ fn any_peer_shows_which_members_are_away_and_how_far_they_are_behind() -> anyhow
 
 #[test]
 fn a_parked_transaction_is_shown_retried_and_dropped() -> anyhow::Result<()> {
-    let Some(browser) = Browser::start(1280, 1100)? else {
-        skip!("dashboard", NO_BROWSER);
-    };
-    let peer = Solo::prepare("alice")?;
-    let _running = peer.start()?;
+    let browser = require!(Browser::start(1280, 1100)?);
+    let peer = Solo::launch("alice")?;
     peer.submit("a bad order")?.ok()?;
     let fail = || -> anyhow::Result<()> {
         park_next(&peer.api(), &HOSTILE.replace(' ', "+").replace('<', "%3C").replace('>', "%3E"))?;
@@ -209,9 +200,7 @@ fn a_parked_transaction_is_shown_retried_and_dropped() -> anyhow::Result<()> {
 
 #[test]
 fn activity_is_shown_and_hostile_texts_stay_texts() -> anyhow::Result<()> {
-    let Some(browser) = Browser::start(1280, 900)? else {
-        skip!("dashboard", NO_BROWSER);
-    };
+    let browser = require!(Browser::start(1280, 900)?);
     let alice = Solo::prepare("alice")?;
     let bob = alice.beside("bob")?;
     bob.configure(&format!("bootstrap: {{addresses: ['{}']}}\nsite: \"{HOSTILE}\"\n", alice.peer_address()))?;
@@ -286,9 +275,7 @@ fn activity_is_shown_and_hostile_texts_stay_texts() -> anyhow::Result<()> {
 
 #[test]
 fn a_page_that_is_opened_late_shows_how_it_began_and_names_as_they_are() -> anyhow::Result<()> {
-    let Some(browser) = Browser::start(1280, 900)? else {
-        skip!("dashboard", NO_BROWSER);
-    };
+    let browser = require!(Browser::start(1280, 900)?);
     let alice = Solo::prepare("alice")?;
     let bob = alice.beside("bob")?;
     bob.configure(&bootstrap([&alice]))?;
@@ -353,9 +340,7 @@ fn a_page_that_is_opened_late_shows_how_it_began_and_names_as_they_are() -> anyh
 
 #[test]
 fn a_peer_is_kept_out_and_let_in_again_by_a_person() -> anyhow::Result<()> {
-    let Some(browser) = Browser::start(1280, 900)? else {
-        skip!("dashboard", NO_BROWSER);
-    };
+    let browser = require!(Browser::start(1280, 900)?);
     let alice = Solo::prepare("alice")?;
     let bob = alice.beside("bob")?;
     bob.configure(&bootstrap([&alice]))?;
@@ -394,9 +379,7 @@ fn a_peer_is_kept_out_and_let_in_again_by_a_person() -> anyhow::Result<()> {
 
 #[test]
 fn a_peer_that_has_ended_leaves_no_figures_that_look_new() -> anyhow::Result<()> {
-    let Some(browser) = Browser::start(390, 800)? else {
-        skip!("dashboard", NO_BROWSER);
-    };
+    let browser = require!(Browser::start(390, 800)?);
     let alice = Solo::prepare("alice")?;
     let running = alice.start()?;
     browser.open(&format!("http://{}/dashboard/", alice.admin()))?;
@@ -413,11 +396,8 @@ fn a_peer_that_has_ended_leaves_no_figures_that_look_new() -> anyhow::Result<()>
 
 #[test]
 fn a_page_that_has_stood_still_does_not_blame_the_peer() -> anyhow::Result<()> {
-    let Some(browser) = Browser::start(390, 800)? else {
-        skip!("dashboard", NO_BROWSER);
-    };
-    let alice = Solo::prepare("alice")?;
-    let _running = alice.start()?;
+    let browser = require!(Browser::start(390, 800)?);
+    let alice = Solo::launch("alice")?;
     browser.open(&format!("http://{}/dashboard/", alice.admin()))?;
     browser.until("the peer's name", NOTICED, "document.getElementById('name').textContent === 'alice'")?;
     // The loop stops the page as a laptop's sleep does. Overdue timers run before the new one.
@@ -441,7 +421,7 @@ fn other_machines_see_metrics_and_no_dashboard() -> anyhow::Result<()> {
         socket.local_addr()
     });
     let Some(own) = own.ok().filter(|own| !own.ip().is_loopback()) else {
-        skip!("dashboard", "this machine has no address but loopback");
+        skip!("this machine has no address but loopback");
     };
     let text = std::fs::read_to_string(alice.config_file())?;
     std::fs::write(alice.config_file(), text.replace(&alice.admin(), &format!("0.0.0.0:{port}")))?;

@@ -3,9 +3,9 @@
 use anyhow::ensure;
 use sorcha_e2e::browser::Browser;
 use sorcha_e2e::network::{Network, manifest};
-use sorcha_e2e::skip;
+use sorcha_e2e::require;
 
-use super::{NO_BROWSER, NOTICED, element_contains};
+use super::{NOTICED, element_contains};
 
 fn start(site: &str) -> anyhow::Result<Network> {
     let directory = tempfile::tempdir()?;
@@ -24,9 +24,7 @@ fn add_partner(network: &Network, partner: &Network) -> anyhow::Result<()> {
 
 #[test]
 fn a_partner_is_in_the_picture_and_its_peers_have_their_full_names() -> anyhow::Result<()> {
-    let Some(browser) = Browser::start(1280, 900)? else {
-        skip!("dashboard", NO_BROWSER);
-    };
+    let browser = require!(Browser::start(1280, 900)?);
     let mut us = start("us")?;
     let uk = start("uk")?;
     add_partner(&us, &uk)?;

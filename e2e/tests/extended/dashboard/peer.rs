@@ -8,9 +8,9 @@ use serde_json::{Value, json};
 use sorcha_e2e::browser::{Browser, ENTER, TAB};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::plain::ask;
-use sorcha_e2e::{programs, skip, wait};
+use sorcha_e2e::{programs, require, wait};
 
-use super::{NO_BROWSER, NOTICED, element_contains, filter, page_contains, park_next, problem, submit_to};
+use super::{NOTICED, element_contains, filter, page_contains, park_next, problem, submit_to};
 
 /// More controls than lie before any that a test uses.
 const TABS_MAX: usize = 30;
@@ -28,11 +28,8 @@ fn choose_by_keyboard(browser: &Browser, label: &str) -> anyhow::Result<()> {
 
 #[test]
 fn a_problem_is_shown_copied_muted_and_unmuted_by_keyboard() -> anyhow::Result<()> {
-    let Some(browser) = Browser::start(1280, 900)? else {
-        skip!("dashboard", NO_BROWSER);
-    };
-    let peer = Solo::prepare("alice")?;
-    let _running = peer.start()?;
+    let browser = require!(Browser::start(1280, 900)?);
+    let peer = Solo::launch("alice")?;
     peer.submit("a bad order")?.ok()?;
     browser.open(&format!("http://{}/dashboard/", peer.admin()))?;
     browser.until("that all is well", NOTICED, &page_contains("No problems"))?;
@@ -62,11 +59,8 @@ fn a_problem_is_shown_copied_muted_and_unmuted_by_keyboard() -> anyhow::Result<(
 
 #[test]
 fn registers_are_listed_in_pages_with_their_cursors() -> anyhow::Result<()> {
-    let Some(browser) = Browser::start(1280, 900)? else {
-        skip!("dashboard", NO_BROWSER);
-    };
-    let peer = Solo::prepare("alice")?;
-    let _running = peer.start()?;
+    let browser = require!(Browser::start(1280, 900)?);
+    let peer = Solo::launch("alice")?;
     for number in 0..25 {
         submit_to(&peer.api(), &format!("news-{number}"))?;
     }
@@ -94,11 +88,8 @@ fn registers_are_listed_in_pages_with_their_cursors() -> anyhow::Result<()> {
 
 #[test]
 fn charts_have_axes_and_show_what_happened_before_the_page_was_opened() -> anyhow::Result<()> {
-    let Some(browser) = Browser::start(1280, 900)? else {
-        skip!("dashboard", NO_BROWSER);
-    };
-    let peer = Solo::prepare("alice")?;
-    let _running = peer.start()?;
+    let browser = require!(Browser::start(1280, 900)?);
+    let peer = Solo::launch("alice")?;
     peer.submit("early")?.ok()?;
     wait::until("a sample with the transaction", NOTICED, || {
         let samples: Vec<Value> = serde_json::from_str(&ask(&peer.admin(), "/dashboard/history")?.1).ok()?;
@@ -119,9 +110,7 @@ fn charts_have_axes_and_show_what_happened_before_the_page_was_opened() -> anyho
 
 #[test]
 fn open_gives_the_browser_the_token_without_showing_it() -> anyhow::Result<()> {
-    let Some(browser) = Browser::start(1280, 900)? else {
-        skip!("dashboard", NO_BROWSER);
-    };
+    let browser = require!(Browser::start(1280, 900)?);
     let peer = Solo::prepare("alice")?;
     peer.set_token_file(None)?;
     let _running = peer.start()?;

@@ -5,9 +5,9 @@ use serde_json::json;
 use sorcha_e2e::browser::Browser;
 use sorcha_e2e::client::{run_register_command, submit};
 use sorcha_e2e::peer::Solo;
-use sorcha_e2e::skip;
+use sorcha_e2e::require;
 
-use super::{HOSTILE, NO_BROWSER, NOTICED, element_contains, page_contains};
+use super::{HOSTILE, NOTICED, element_contains, page_contains};
 
 const NEXT: &str = "#transaction-list .pager button:last-child";
 const SHOWN_BODY: &str = "document.querySelector('#found pre')?.textContent";
@@ -39,11 +39,8 @@ fn reload(browser: &Browser, text: &str) -> anyhow::Result<()> {
 
 #[test]
 fn an_order_is_found_and_shown_with_its_numbers_unchanged_and_its_cursors() -> anyhow::Result<()> {
-    let Some(browser) = Browser::start(1280, 900)? else {
-        skip!("dashboard", NO_BROWSER);
-    };
-    let peer = Solo::prepare("alice")?;
-    let _running = peer.start()?;
+    let browser = require!(Browser::start(1280, 900)?);
+    let peer = Solo::launch("alice")?;
     let order = format!(r#"{{"order":1001,"2":12345678901234567890.10,"1":[ ],"by":"Zo\u00eb {HOSTILE}"}}"#);
     let id = submit(&peer, "orders&header=type:order", order.as_bytes())?;
     submit(&peer, "orders&header=type:refund", b"refund of 1001")?;
@@ -87,11 +84,8 @@ fn an_order_is_found_and_shown_with_its_numbers_unchanged_and_its_cursors() -> a
 
 #[test]
 fn lists_are_understood_and_a_mistaken_search_gets_a_hint() -> anyhow::Result<()> {
-    let Some(browser) = Browser::start(1280, 900)? else {
-        skip!("dashboard", NO_BROWSER);
-    };
-    let peer = Solo::prepare("alice")?;
-    let _running = peer.start()?;
+    let browser = require!(Browser::start(1280, 900)?);
+    let peer = Solo::launch("alice")?;
     let id = submit(&peer, "orders&header=type:refund&header=batch:b1", b"the refund")?;
     submit(&peer, "orders&header=type:refund&header=batch:b2", b"x")?;
     submit(&peer, "scans&header=order-id:1001", b"the scan")?;
@@ -117,11 +111,8 @@ fn lists_are_understood_and_a_mistaken_search_gets_a_hint() -> anyhow::Result<()
 
 #[test]
 fn times_are_in_the_zone_of_the_browser_and_a_day_begins_at_its_midnight() -> anyhow::Result<()> {
-    let Some(browser) = Browser::start(1280, 900)? else {
-        skip!("dashboard", NO_BROWSER);
-    };
-    let peer = Solo::prepare("alice")?;
-    let _running = peer.start()?;
+    let browser = require!(Browser::start(1280, 900)?);
+    let peer = Solo::launch("alice")?;
     submit(&peer, "orders", b"x")?;
     browser.devtools("Emulation.setTimezoneOverride", &json!({"timezoneId": "Asia/Tokyo"}))?;
     browser.open(&format!("http://{}/dashboard/#transactions", peer.admin()))?;
@@ -146,11 +137,8 @@ fn times_are_in_the_zone_of_the_browser_and_a_day_begins_at_its_midnight() -> an
 
 #[test]
 fn a_long_body_opens_at_its_match_and_a_download_has_an_extension() -> anyhow::Result<()> {
-    let Some(browser) = Browser::start(1280, 900)? else {
-        skip!("dashboard", NO_BROWSER);
-    };
-    let peer = Solo::prepare("alice")?;
-    let _running = peer.start()?;
+    let browser = require!(Browser::start(1280, 900)?);
+    let peer = Solo::launch("alice")?;
     let report = submit(&peer, "reports", format!("{}needle", "lorem ipsum ".repeat(25_000)).as_bytes())?;
     let scan = submit(&peer, "scans", b"%PDF-1.4\n\xff\x00")?;
     browser.open(&format!("http://{}/dashboard/#transactions/{report}", peer.admin()))?;
@@ -172,11 +160,8 @@ fn a_long_body_opens_at_its_match_and_a_download_has_an_extension() -> anyhow::R
 
 #[test]
 fn a_phone_shows_the_rarer_fields_on_request_or_when_they_are_filled() -> anyhow::Result<()> {
-    let Some(browser) = Browser::start(390, 800)? else {
-        skip!("dashboard", NO_BROWSER);
-    };
-    let peer = Solo::prepare("alice")?;
-    let _running = peer.start()?;
+    let browser = require!(Browser::start(390, 800)?);
+    let peer = Solo::launch("alice")?;
     let is_shown = "document.getElementById('search-header').checkVisibility()";
     browser.open(&format!("http://{}/dashboard/#transactions?header=type", peer.admin()))?;
     browser.until("the filled field", NOTICED, is_shown)?;
@@ -189,11 +174,8 @@ fn a_phone_shows_the_rarer_fields_on_request_or_when_they_are_filled() -> anyhow
 #[test]
 fn an_erased_body_leaves_its_open_page() -> anyhow::Result<()> {
     const WAGES: &str = "solo.test/wages";
-    let Some(browser) = Browser::start(390, 800)? else {
-        skip!("dashboard", NO_BROWSER);
-    };
-    let peer = Solo::prepare("alice")?;
-    let _running = peer.start()?;
+    let browser = require!(Browser::start(390, 800)?);
+    let peer = Solo::launch("alice")?;
     run_register_command(&peer, &["create", "wages"])?;
     let id = submit(&peer, WAGES, b"wage of Bob")?;
     browser.open(&format!("http://{}/dashboard/#transactions/{}", peer.admin(), &id[..8]))?;
@@ -204,11 +186,8 @@ fn an_erased_body_leaves_its_open_page() -> anyhow::Result<()> {
 
 #[test]
 fn pages_reach_all_transactions_of_one_batch_and_a_search_can_be_cancelled() -> anyhow::Result<()> {
-    let Some(browser) = Browser::start(1280, 900)? else {
-        skip!("dashboard", NO_BROWSER);
-    };
-    let peer = Solo::prepare("alice")?;
-    let _running = peer.start()?;
+    let browser = require!(Browser::start(1280, 900)?);
+    let peer = Solo::launch("alice")?;
     let batch = vec![json!({"register": "orders", "body": "eA=="}); 300];
     let batch = json!({ "submissions": batch }).to_string();
     let answer =
@@ -247,11 +226,8 @@ fn pages_reach_all_transactions_of_one_batch_and_a_search_can_be_cancelled() -> 
 
 #[test]
 fn seven_tabs_of_one_peer_all_work() -> anyhow::Result<()> {
-    let Some(browser) = Browser::start(1280, 900)? else {
-        skip!("dashboard", NO_BROWSER);
-    };
-    let peer = Solo::prepare("alice")?;
-    let _running = peer.start()?;
+    let browser = require!(Browser::start(1280, 900)?);
+    let peer = Solo::launch("alice")?;
     browser.open(&format!("http://{}/dashboard/#events", peer.admin()))?;
     // Windows stay visible, so all of them keep reading.
     browser.run("window.tabs = [window]")?;

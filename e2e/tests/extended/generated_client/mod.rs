@@ -8,7 +8,7 @@ use std::time::Duration;
 use sorcha_e2e::client::get;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::worker::Worker;
-use sorcha_e2e::{needs, programs, skip};
+use sorcha_e2e::{needs, programs, require, skip};
 
 const GENERATOR_VERSION: &str = "0.29.1";
 /// For an installation on a busy machine.
@@ -28,13 +28,10 @@ const SCRIPT: &str = r#"python="$VENV/bin/python"
 
 #[test]
 fn a_generated_client_submits_and_takes_a_batch() -> anyhow::Result<()> {
-    let test = "a_generated_client_submits_and_takes_a_batch";
-    if let Err(reason) = needs::program("python3") {
-        skip!(test, reason);
-    }
+    require!(needs::program("python3"));
     let check = "import ensurepip, sys; assert sys.version_info >= (3, 15)";
     if programs::run(Command::new("python3").args(["-c", check]))?.code != Some(0) {
-        skip!(test, "the generator needs Python 3.15 or later, with venv");
+        skip!("the generator needs Python 3.15 or later, with venv");
     }
     let peer = Solo::prepare("described")?;
     let write = |name: &str, text: &str| std::fs::write(peer.path().join(name), text);

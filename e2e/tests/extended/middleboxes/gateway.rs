@@ -11,7 +11,7 @@ use serde_json::Value;
 use sorcha_e2e::lab::{self, Host, Lab, Running};
 use sorcha_e2e::office::Office;
 use sorcha_e2e::peer::Solo;
-use sorcha_e2e::{skip, wait};
+use sorcha_e2e::{require, wait};
 
 use crate::middleboxes::{SETTLES, await_rung, exchange, link};
 
@@ -24,8 +24,9 @@ struct Site {
     lab: Lab,
 }
 
-fn lacks() -> Option<String> {
-    lab::lacks(&["dnsmasq"]).or_else(|| lab::find_traefik().err().map(str::to_owned))
+fn check_needs() -> Result<(), String> {
+    lab::check_needs(&["dnsmasq"])?;
+    Ok(lab::find_traefik().map(drop)?)
 }
 
 impl Site {
@@ -96,9 +97,7 @@ fn begin_handshakes(from: &Host, gateway: Ipv4Addr, count: usize) -> anyhow::Res
 
 #[test]
 fn each_name_leads_to_its_peer_on_every_transport() -> anyhow::Result<()> {
-    if let Some(reason) = lacks() {
-        skip!("middleboxes::gateway::transports", reason);
-    }
+    require!(check_needs());
     for transport in ["stream", "exchange", "rest"] {
         let mut site = Site::new()?;
         let alice =
@@ -117,9 +116,7 @@ fn each_name_leads_to_its_peer_on_every_transport() -> anyhow::Result<()> {
 
 #[test]
 fn an_invited_machine_joins_through_the_gateway() -> anyhow::Result<()> {
-    if let Some(reason) = lacks() {
-        skip!("middleboxes::gateway::join", reason);
-    }
+    require!(check_needs());
     let lab = Lab::new()?;
     let gateway = lab.public.host()?;
     let inside = lab.public.host()?;
@@ -140,9 +137,7 @@ fn an_invited_machine_joins_through_the_gateway() -> anyhow::Result<()> {
 
 #[test]
 fn a_caller_that_exhausts_the_gateways_address_keeps_no_peer_out() -> anyhow::Result<()> {
-    if let Some(reason) = lacks() {
-        skip!("middleboxes::gateway::limits", reason);
-    }
+    require!(check_needs());
     let mut site = Site::new()?;
     let alice = site.caller("alice", "bob.site.test:443", "")?;
     let stranger = site.host()?;
@@ -161,9 +156,7 @@ fn a_caller_that_exhausts_the_gateways_address_keeps_no_peer_out() -> anyhow::Re
 
 #[test]
 fn a_ban_by_address_spares_the_callers_of_a_gateway_and_a_ban_by_name_hits_one() -> anyhow::Result<()> {
-    if let Some(reason) = lacks() {
-        skip!("middleboxes::gateway::bans", reason);
-    }
+    require!(check_needs());
     let mut site = Site::new()?;
     let alice = site.caller("alice", "bob.site.test:443", "")?;
     let dave = site.caller("dave", "bob.site.test:443", "")?;

@@ -2,9 +2,9 @@
 
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
+use sorcha_e2e::client::SOON;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::ports::free_ports;
 use sorcha_e2e::{figure, skip, wait};
@@ -14,7 +14,6 @@ use crate::middleboxes::{await_rung, each_once, exchange, settle};
 
 /// The host name by which the proxy resolves bob.
 const BOB: &str = "bob.company.test";
-const SOON: Duration = Duration::from_secs(60);
 const PASSWORD: &str = "open: sesame";
 /// Where the helper programs of Debian's squid are.
 const HELPERS: &str = "/usr/lib/squid";
@@ -84,7 +83,7 @@ fn credentials(peer: &Solo, user: &str, password: &str) -> anyhow::Result<()> {
 #[test]
 fn a_proxy_that_asks_for_a_password_carries_streams() -> anyhow::Result<()> {
     if is_missing("squid") {
-        skip!("middleboxes::squid", "squid is not installed (`apt-get install squid-openssl`)");
+        skip!("squid is not installed (`apt-get install squid-openssl`)");
     }
     let [port, ..] = free_ports()?;
     let directory = tempfile::tempdir()?;
@@ -104,14 +103,14 @@ fn a_proxy_that_asks_for_a_password_carries_streams() -> anyhow::Result<()> {
     each_once(&bob, 40)?;
     let log = std::fs::read_to_string(directory.path().join("access.log")).unwrap_or_default();
     ensure!(log.contains("TCP_DENIED/407"), "the wrong password was refused: {log}");
-    figure("squid", &format!("a stream {settled:.1?} after the password was right"))
+    figure(&format!("a stream {settled:.1?} after the password was right"))
 }
 
 #[test]
 fn a_proxy_that_opens_tls_carries_calls_with_the_peers_own_tls_inside() -> anyhow::Result<()> {
     let generator = format!("{HELPERS}/security_file_certgen");
     if is_missing("squid") || !Path::new(&generator).exists() {
-        skip!("middleboxes::squid", "squid with TLS is not installed (`apt-get install squid-openssl`)");
+        skip!("squid with TLS is not installed (`apt-get install squid-openssl`)");
     }
     let [port, ..] = free_ports()?;
     let directory = tempfile::tempdir()?;
@@ -140,5 +139,5 @@ fn a_proxy_that_opens_tls_carries_calls_with_the_peers_own_tls_inside() -> anyho
     each_once(&bob, 40)?;
     let log = std::fs::read_to_string(directory.path().join("access.log")).unwrap_or_default();
     ensure!(log.contains("/v1/exchange"), "the proxy sees the calls: {log}");
-    figure("squid that opens TLS", &format!("on HTTP/1.1 after {settled:.1?}"))
+    figure(&format!("on HTTP/1.1 after {settled:.1?}"))
 }

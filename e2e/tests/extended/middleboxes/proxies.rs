@@ -1,47 +1,32 @@
 //! Reverse proxies in front of a peer: nginx terminates TLS, haproxy passes TCP through.
 
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::Context as _;
-use sorcha_e2e::{skip, wait};
+use sorcha_e2e::process::{Log, Process};
+use sorcha_e2e::skip;
 
 use crate::middleboxes::{apart, await_rung, exchange, link, settle, still_stands};
 
 /// A proxy process; dropping it stops it.
-pub(crate) struct Proxy(Child);
+pub(crate) struct Proxy(Process);
 
 impl Drop for Proxy {
     fn drop(&mut self) {
         // SIGTERM first: squid leaves shared memory behind if it is killed.
-        sorcha_e2e::process::kill(self.0.id() as i32, rustix::process::Signal::TERM);
-        let ended = || self.0.try_wait().is_ok_and(|status| status.is_some()).then_some(());
-        let _in_time = wait::until("the proxy ends", Duration::from_secs(3), ended);
-        let _gone = self.0.kill();
-        let _status = self.0.wait();
+        let _in_time = self.0.stop_within(Duration::from_secs(3));
     }
 }
 
 /// Starts a proxy and waits until it listens.
 pub(crate) fn proxy(program: &str, args: &[&str], directory: &Path, port: u16) -> anyhow::Result<Proxy> {
-    let log = std::fs::File::create(directory.join("proxy.log"))?;
-    let child = Command::new(program)
-        .args(args)
-        .stdin(Stdio::null())
-        .stdout(log.try_clone()?)
-        .stderr(log)
-        .spawn()
-        .with_context(|| format!("{program} does not start"))?;
-    let mut proxy = Proxy(child);
-    wait::until("the proxy listens", Duration::from_secs(60), || {
-        if let Ok(Some(status)) = proxy.0.try_wait() {
-            let log = |name| std::fs::read_to_string(directory.join(name)).unwrap_or_default();
-            let logs = log("proxy.log") + &log("cache.log");
-            return Some(Err(anyhow::anyhow!("{program} ended with {status}: {logs}")));
-        }
-        std::net::TcpStream::connect(("127.0.0.1", port)).ok().map(|_| Ok(()))
-    })??;
+    let log = Log::Combined(directory.join("proxy.log"));
+    let proxy = Proxy(Process::spawn(Command::new(program).args(args), &log)?);
+    let connect = || std::net::TcpStream::connect(("127.0.0.1", port)).ok().map(drop);
+    let listens = proxy.0.await_ready(&format!("{program} listens"), Duration::from_secs(60), connect);
+    listens.with_context(|| std::fs::read_to_string(directory.join("cache.log")).unwrap_or_default())?;
     Ok(proxy)
 }
 
@@ -52,7 +37,7 @@ pub(crate) fn is_missing(program: &str) -> bool {
 #[test]
 fn a_proxy_that_ends_tls_and_speaks_http1_carries_a_link() -> anyhow::Result<()> {
     if is_missing("nginx") {
-        skip!("middleboxes::nginx", "nginx is not installed (`apt-get install nginx-light`)");
+        skip!("nginx is not installed (`apt-get install nginx-light`)");
     }
     let (alice, bob, port) = apart()?;
     let directory = tempfile::tempdir()?;
@@ -92,7 +77,7 @@ fn a_proxy_that_ends_tls_and_speaks_http1_carries_a_link() -> anyhow::Result<()>
 #[test]
 fn a_balancer_that_cuts_silent_connections_costs_no_link() -> anyhow::Result<()> {
     if is_missing("haproxy") {
-        skip!("middleboxes::haproxy", "haproxy is not installed (`apt-get install haproxy`)");
+        skip!("haproxy is not installed (`apt-get install haproxy`)");
     }
     let (alice, bob, port) = apart()?;
     let directory = tempfile::tempdir()?;

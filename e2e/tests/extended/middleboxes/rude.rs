@@ -118,10 +118,7 @@ fn where_http2_is_reset_a_link_stands_on_http1_and_climbs_when_it_may() -> anyho
     exchange(&alice, &bob, 20, 10)?;
     each_once(&alice, 40)?;
     each_once(&bob, 40)?;
-    figure(
-        "http2 reset",
-        &format!("on HTTP/1.1 after {settled:.1?}, on a stream {climbed:.1?} after the obstacle went"),
-    )
+    figure(&format!("on HTTP/1.1 after {settled:.1?}, on a stream {climbed:.1?} after the obstacle went"))
 }
 
 #[test]
@@ -149,10 +146,7 @@ fn where_connections_are_cut_every_five_seconds_nothing_is_lost_and_the_link_cli
     exchange(&alice, &bob, 110, 5)?;
     each_once(&alice, 120)?;
     each_once(&bob, 120)?;
-    figure(
-        "cut every 5 s",
-        &format!("on calls after {settled:.1?}, on a stream {climbed:.1?} after the obstacle went"),
-    )
+    figure(&format!("on calls after {settled:.1?}, on a stream {climbed:.1?} after the obstacle went"))
 }
 
 #[test]
@@ -174,5 +168,5 @@ fn where_bytes_are_held_back_and_released_in_bursts_a_link_stands_and_loses_noth
     let later = still_stands(&alice, &first)?;
     each_once(&alice, 40)?;
     each_once(&bob, 40)?;
-    figure("bursts of a second", &format!("on the rung '{}' after {settled:.1?}", later["transport"]))
+    figure(&format!("on the rung '{}' after {settled:.1?}", later["transport"]))
 }

@@ -2,7 +2,7 @@
 
 use sorcha_e2e::client::{submit, try_submit};
 use sorcha_e2e::peer::Solo;
-use sorcha_e2e::skip;
+use sorcha_e2e::require;
 use sorcha_e2e::small_disk::SmallDisk;
 use sorcha_e2e::store_files::cut_at;
 
@@ -15,9 +15,7 @@ const DISK_MEGABYTES: u32 = 160;
 fn fill_and_free(scenario: &mut Scenario<'_>, free_bytes: u64, code: &'static str) -> anyhow::Result<()> {
     let berlin = Solo::prepare("berlin")?;
     std::fs::create_dir(berlin.state())?;
-    let Some(disk) = SmallDisk::mount(&berlin.state(), DISK_MEGABYTES) else {
-        skip!("mishaps::disks", "mounting a tmpfs needs root");
-    };
+    let disk = require!(SmallDisk::mount(&berlin.state(), DISK_MEGABYTES));
     let berlin = scenario.start(berlin)?;
     submit(&berlin, "news", b"before")?;
     let filler = disk.fill(free_bytes)?;

@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use sorcha_e2e::browser::Browser;
-use sorcha_e2e::skip;
+use sorcha_e2e::require;
 
 use self::scenario::Scenario;
 
@@ -73,9 +73,7 @@ const MISHAPS: &[(&str, Mishap)] = with_names![
 
 #[test]
 fn each_mishap_is_named_everywhere_and_its_next_step_ends_it() -> anyhow::Result<()> {
-    let Some(browser) = Browser::start(1280, 900)? else {
-        skip!("mishaps", "ChromeDriver is not installed (`apt-get install chromium-driver`)");
-    };
+    let browser = require!(Browser::start(1280, 900)?);
     let browser = &Mutex::new(browser);
     let filter = std::env::var("SORCHA_MISHAP").unwrap_or_default();
     let selected: Vec<_> = MISHAPS.iter().filter(|(name, _)| name.contains(&filter)).collect();

@@ -42,7 +42,6 @@ impl<'a> Scenario<'a> {
         Self { browser, processes: BTreeMap::new(), peers: Vec::new() }
     }
 
-    /// Starts a new peer.
     pub(super) fn start(&mut self, peer: Solo) -> anyhow::Result<Rc<Solo>> {
         let peer = Rc::new(peer);
         self.peers.push(Rc::clone(&peer));

@@ -10,8 +10,8 @@ use sorcha_e2e::network::Network;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::ports::free_ports;
 use sorcha_e2e::process::kill;
-use sorcha_e2e::prometheus::{Prometheus, dashboard, is_installed, queries};
-use sorcha_e2e::{plain, programs, skip, wait};
+use sorcha_e2e::prometheus::{self, Prometheus, dashboard, queries};
+use sorcha_e2e::{plain, programs, require, skip, wait};
 
 /// Timeout for an alert to fire on a busy machine, with its `for` duration shortened to seconds.
 const FIRES: Duration = Duration::from_secs(90);
@@ -23,12 +23,7 @@ const TRUE_OF_THIS_MACHINE: [&str; 3] =
 
 #[test]
 fn a_healthy_network_fills_the_dashboards_and_fires_no_alert() -> anyhow::Result<()> {
-    if !is_installed() {
-        skip!(
-            "dashboards_of_a_running_network_have_data",
-            "no prometheus and promtool here (Debian: prometheus)"
-        );
-    }
+    require!(prometheus::check_installed());
     let network = Network::start("ledger", 3)?;
     network.await_linked(3)?;
     let peers = network.endpoints()?;
@@ -63,10 +58,7 @@ fn a_healthy_network_fills_the_dashboards_and_fires_no_alert() -> anyhow::Result
 
 #[test]
 fn an_application_fills_its_dashboard_and_a_parked_transaction_is_reported() -> anyhow::Result<()> {
-    let test = "an_application_fills_its_dashboard_and_a_parked_transaction_is_reported";
-    if !is_installed() {
-        skip!(test, "no prometheus and promtool here (Debian: prometheus)");
-    }
+    require!(prometheus::check_installed());
     let mut solo = Solo::prepare("office")?;
     let [port, ..] = free_ports()?;
     let directory = solo.path().join("applications");
@@ -120,9 +112,7 @@ fn an_application_fills_its_dashboard_and_a_parked_transaction_is_reported() -> 
 
 #[test]
 fn faults_of_peers_are_reported() -> anyhow::Result<()> {
-    if !is_installed() {
-        skip!("faults_of_peers_are_reported", "no prometheus and promtool here (Debian: prometheus)");
-    }
+    require!(prometheus::check_installed());
     let [closed_port, ..] = free_ports()?;
     let lonely = Solo::prepare("lonely")?;
     lonely.configure(&format!("bootstrap: {{addresses: ['127.0.0.1:{closed_port}']}}\n"))?;
@@ -152,7 +142,7 @@ fn faults_of_peers_are_reported() -> anyhow::Result<()> {
     let mounted =
         Command::new("mount").args(["-t", "tmpfs", "-o", "size=16m", "tmpfs"]).arg(full.state()).status();
     if !mounted.is_ok_and(|status| status.success()) {
-        skip!("faults_of_peers_are_reported", "the rest needs a full disk: mounting a tmpfs needs root");
+        skip!("the rest needs a full disk: mounting a tmpfs needs root");
     }
     let result = stranger.start().and_then(|_runs| full_disk(&full, &prometheus));
     Command::new("umount").arg("-l").arg(full.state()).status()?;

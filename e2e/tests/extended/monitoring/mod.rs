@@ -4,19 +4,7 @@ mod live;
 mod names;
 mod rules;
 
-use std::path::{Path, PathBuf};
-
 use anyhow::Context as _;
-
-/// A file of the repository.
-fn repository(path: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)
-}
-
-/// A file of the repository, as text.
-fn read(path: &str) -> anyhow::Result<String> {
-    std::fs::read_to_string(repository(path)).with_context(|| format!("{path} cannot be read"))
-}
 
 /// The rules of all groups in the alerts file.
 fn rules() -> anyhow::Result<Vec<serde_json::Value>> {

@@ -2,13 +2,13 @@
 //! programs.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
 
 use anyhow::ensure;
+use sorcha_e2e::files::{files_below, read_source, repository};
 use sorcha_e2e::programs;
 use sorcha_e2e::prometheus::{dashboard, queries};
 
-use crate::monitoring::{read, repository, rules};
+use crate::monitoring::rules;
 
 /// Suffixes that a histogram's series add to the metric name.
 const PARTS: [&str; 3] = ["_bucket", "_sum", "_count"];
@@ -47,20 +47,6 @@ fn unknown(known: &BTreeSet<String>, text: &str) -> Vec<String> {
     named(text).into_iter().filter(|name| !is_known(name)).map(str::to_owned).collect()
 }
 
-/// All Markdown files in a directory and below it.
-fn pages(directory: &Path) -> anyhow::Result<Vec<PathBuf>> {
-    let mut found = Vec::new();
-    for entry in std::fs::read_dir(directory)? {
-        let path = entry?.path();
-        if path.is_dir() {
-            found.extend(pages(&path)?);
-        } else if path.extension().is_some_and(|extension| extension == "md") {
-            found.push(path);
-        }
-    }
-    Ok(found)
-}
-
 #[test]
 fn alerts_dashboards_and_documents_name_figures_that_exist() -> anyhow::Result<()> {
     let known = known()?;
@@ -81,7 +67,8 @@ fn alerts_dashboards_and_documents_name_figures_that_exist() -> anyhow::Result<(
         }
         wrong.extend(unknown(&known, &dashboard["templating"].to_string()));
     }
-    for file in pages(&repository("docs"))? {
+    let files = files_below(&repository("docs"))?.into_iter().map(|(file, _)| file);
+    for file in files.filter(|file| file.extension() == Some("md".as_ref())) {
         let found = unknown(&known, &std::fs::read_to_string(&file)?);
         wrong.extend(found.into_iter().map(|name| format!("{name} in {}", file.display())));
     }
@@ -91,7 +78,7 @@ fn alerts_dashboards_and_documents_name_figures_that_exist() -> anyhow::Result<(
 
 #[test]
 fn the_runbooks_name_commands_that_exist() -> anyhow::Result<()> {
-    let text = read("docs/runbooks.md")?;
+    let text = read_source("docs/runbooks.md")?;
     let mut verbs = BTreeSet::new();
     for rest in text.split("sorcha-peer ").skip(1) {
         let command = rest.split(['`', '\n']).next().unwrap_or_default();

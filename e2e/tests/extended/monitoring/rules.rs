@@ -4,10 +4,11 @@ use std::process::Command;
 
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
-use sorcha_e2e::prometheus::{alerts_file, is_installed};
-use sorcha_e2e::{helm, skip};
+use sorcha_e2e::files::{read_source, repository};
+use sorcha_e2e::prometheus::{self, alerts_file};
+use sorcha_e2e::{helm, require};
 
-use crate::monitoring::{read, repository, rules};
+use crate::monitoring::rules;
 
 const TESTS: &str = "e2e/fixtures/monitoring/alerts.test.yaml";
 /// Problems of a peer that raise no alert. A laptop may be off for the night, so `SorchaMemberAway` waits for
@@ -16,7 +17,7 @@ const NOT_ALERTING: [&str; 1] = ["PeerAway"];
 
 #[test]
 fn every_alert_has_a_severity_a_description_and_a_runbook() -> anyhow::Result<()> {
-    let runbooks = read("docs/runbooks.md")?;
+    let runbooks = read_source("docs/runbooks.md")?;
     ensure!(runbooks.contains("alert ends with its cause"), "the runbooks do not say when alerts resolve");
     let tags = runbooks.split("<a id=\"").skip(1).filter_map(|rest| rest.split_once('"'));
     // The tests of sorcha-problems check the other anchors against the problem codes.
@@ -49,7 +50,7 @@ fn every_alert_has_a_severity_a_description_and_a_runbook() -> anyhow::Result<()
 
 #[test]
 fn each_alert_fires_when_it_should_and_not_otherwise() -> anyhow::Result<()> {
-    let tests = helm::documents(&read(TESTS)?)?.remove(0);
+    let tests = helm::documents(&read_source(TESTS)?)?.remove(0);
     let tests = tests["tests"].as_array().context("there are tests")?.clone();
     for rule in rules()? {
         if let Some(name) = rule["record"].as_str() {
@@ -65,9 +66,7 @@ fn each_alert_fires_when_it_should_and_not_otherwise() -> anyhow::Result<()> {
             ensure!(cases.iter().any(|case| case["exp_alerts"].is_null()), "no test in which {name} waits");
         }
     }
-    if !is_installed() {
-        skip!("each_alert_fires_when_it_should_and_not_otherwise", "no promtool here (Debian: prometheus)");
-    }
+    require!(prometheus::check_installed());
     let rules = alerts_file();
     let tests = repository(TESTS);
     for (verb, file) in [("check", &rules), ("test", &tests)] {
@@ -81,10 +80,8 @@ fn each_alert_fires_when_it_should_and_not_otherwise() -> anyhow::Result<()> {
 /// Only the problem's own series exists, so no code can rely on an alert that needs other metrics.
 #[test]
 fn every_problem_alerts_unless_it_is_muted() -> anyhow::Result<()> {
-    if !is_installed() {
-        skip!("every_problem_alerts_unless_it_is_muted", "no promtool here (Debian: prometheus)");
-    }
-    let source = read("common/problems/src/code.rs")?;
+    require!(prometheus::check_installed());
+    let source = read_source("common/problems/src/code.rs")?;
     let rows = source.lines().skip_while(|line| *line != "codes! {").take_while(|line| *line != "}");
     let codes: Vec<&str> = rows.filter_map(|row| Some(row.trim().split_once(',')?.0)).collect();
     ensure!(codes.len() > 30, "the table of codes was not found: {codes:?}");

@@ -5,13 +5,11 @@ use std::net::Ipv4Addr;
 
 use anyhow::ensure;
 use sorcha_e2e::lab::{self, Lab};
-use sorcha_e2e::{ports, skip};
+use sorcha_e2e::{ports, require};
 
 #[test]
 fn a_host_is_not_given_ports_that_are_in_use_outside() -> anyhow::Result<()> {
-    if let Some(reason) = lab::lacks(&[]) {
-        skip!("a_host_is_not_given_ports_that_are_in_use_outside", reason);
-    }
+    require!(lab::check_needs(&[]));
     // More than a block, so that each call has to reserve a new one.
     let take_ports = || -> anyhow::Result<BTreeSet<u16>> {
         (0..60).map(|_| ports::free_port(Ipv4Addr::LOCALHOST)).collect()

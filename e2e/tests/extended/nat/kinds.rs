@@ -6,7 +6,7 @@ use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use sorcha_e2e::lab::{self, Gateway, Host, Lab, Ports, Running};
 use sorcha_e2e::transcript::stable;
-use sorcha_e2e::{figure, programs, skip};
+use sorcha_e2e::{figure, programs, require};
 
 use crate::nat::look;
 
@@ -28,7 +28,7 @@ fn check(name: &str, host: &Host, server: &str, expected: [&str; 3]) -> anyhow::
     let outside = report["outside"][0].clone();
     let found = ["kind", "mapping", "filtering"].map(|key| outside[key].as_str().unwrap_or("not known"));
     ensure!(found == expected, "{name}: {expected:?} was expected: {report:#}");
-    figure("nat::kinds", &format!("{name}: {} in {:.1} s", found[0], took.as_secs_f32()))?;
+    figure(&format!("{name}: {} in {:.1} s", found[0], took.as_secs_f32()))?;
     Ok(outside)
 }
 
@@ -38,9 +38,7 @@ const ASKED: &str = "address-and-port-dependent";
 
 #[test]
 fn each_kind_of_nat_is_detected_and_named() -> anyhow::Result<()> {
-    if let Some(reason) = lab::lacks(&["turnserver"]) {
-        skip!("nat::kinds", reason);
-    }
+    require!(lab::check_needs(&["turnserver"]));
     let (lab, _server, [ipv4, _]) = lab_with_server()?;
     let seen_at = |outside: &Value, gateway: &Gateway| {
         let address = outside["address"].as_str();
@@ -90,9 +88,7 @@ fn each_kind_of_nat_is_detected_and_named() -> anyhow::Result<()> {
 
 #[test]
 fn without_a_nat_a_firewall_makes_the_difference() -> anyhow::Result<()> {
-    if let Some(reason) = lab::lacks(&["turnserver"]) {
-        skip!("nat::firewalls", reason);
-    }
+    require!(lab::check_needs(&["turnserver"]));
     let (lab, _server, [ipv4, ipv6]) = lab_with_server()?;
     let open = lab.public.host()?;
     check("a public address", &open, &ipv4, ["open", ANYONE, ANYONE])?;

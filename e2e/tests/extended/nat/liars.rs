@@ -4,8 +4,8 @@ use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use anyhow::ensure;
-use sorcha_e2e::lab::{self, Host, Lab, Ports};
-use sorcha_e2e::{figure, skip};
+use sorcha_e2e::lab::{Host, Ports};
+use sorcha_e2e::{figure, lab_or_skip};
 
 use crate::nat::look;
 
@@ -68,10 +68,7 @@ fn serve(host: &Host, manner: Manner) -> anyhow::Result<String> {
 
 #[test]
 fn bad_servers_neither_mislead_nor_delay() -> anyhow::Result<()> {
-    if let Some(reason) = lab::lacks(&[]) {
-        skip!("nat::liars", reason);
-    }
-    let lab = Lab::new()?;
+    let lab = lab_or_skip!();
     let home = lab.public.gateway(Ports::Kept)?;
     let alice = home.lan.host()?;
     let serve = |manner| serve(&lab.public.host()?, manner);
@@ -95,7 +92,7 @@ fn bad_servers_neither_mislead_nor_delay() -> anyhow::Result<()> {
         let of_it = &report["servers"][0];
         let error = of_it["error"].as_str().unwrap_or_default();
         ensure!(error.contains(why) && of_it["outvoted"] == error.is_empty(), "{name}: {report:#}");
-        figure("nat::liars", &format!("{name} beside two: {:.1} s", took.as_secs_f32()))?;
+        figure(&format!("{name} beside two: {:.1} s", took.as_secs_f32()))?;
     }
     Ok(())
 }

@@ -4,16 +4,12 @@ use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::time::Duration;
 
 use anyhow::ensure;
-use sorcha_e2e::lab::{self, Lab};
+use sorcha_e2e::lab_or_skip;
 use sorcha_e2e::peer::Solo;
-use sorcha_e2e::skip;
 
 #[test]
 fn without_an_address_a_peer_listens_on_every_available_ip_version() -> anyhow::Result<()> {
-    if let Some(reason) = lab::lacks(&[]) {
-        skip!("nat::listening", reason);
-    }
-    let lab = Lab::new()?;
+    let lab = lab_or_skip!();
     let stranger = lab.public.host()?;
     let all = "/proc/sys/net/ipv6";
     for (setting, listen, open) in [

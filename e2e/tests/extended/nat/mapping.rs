@@ -9,7 +9,7 @@ use anyhow::{Context as _, ensure};
 use rustix::process::Signal;
 use sorcha_e2e::lab::{self, Host, Lab, Ports};
 use sorcha_e2e::process::kill;
-use sorcha_e2e::{figure, programs, skip, wait};
+use sorcha_e2e::{figure, programs, require, wait};
 
 const PORT: u16 = 7450;
 const SOON: Duration = Duration::from_secs(10);
@@ -23,7 +23,7 @@ fn connects(from: &Host, to: SocketAddr) -> anyhow::Result<bool> {
 /// next protocol.
 fn a_port_is_mapped_by(protocol: &str, with_pcp: bool, rules: &str) -> anyhow::Result<()> {
     map_by(protocol, with_pcp, rules).or_else(|error| {
-        figure("nat::mapping", &format!("{protocol}: tried again after: {error:#}"))?;
+        figure(&format!("{protocol}: tried again after: {error:#}"))?;
         map_by(protocol, with_pcp, rules)
     })
 }
@@ -47,7 +47,7 @@ fn map_by(protocol: &str, with_pcp: bool, rules: &str) -> anyhow::Result<()> {
     let line = lines.find(|line| line.as_ref().is_ok_and(|line| line.starts_with("port")));
     let line = line.with_context(|| router.log())??;
     ensure!(line.ends_with(&format!("at {external}, by {protocol}")), "{line}\n{}", router.log());
-    figure("nat::mapping", &format!("{protocol}: mapped after {:.1} s", began.elapsed().as_secs_f32()))?;
+    figure(&format!("{protocol}: mapped after {:.1} s", began.elapsed().as_secs_f32()))?;
     ensure!(connects(&stranger, external)?, "cannot connect to {external}: {}", router.log());
     listener.accept()?;
 
@@ -60,9 +60,7 @@ fn map_by(protocol: &str, with_pcp: bool, rules: &str) -> anyhow::Result<()> {
 
 #[test]
 fn a_port_is_mapped_reached_and_given_back() -> anyhow::Result<()> {
-    if let Some(reason) = lab::lacks(&["miniupnpd"]) {
-        skip!("nat::mapping", reason);
-    }
+    require!(lab::check_needs(&["miniupnpd"]));
     a_port_is_mapped_by("PCP", true, "")?;
     // Simulates a router without PCP: it silently drops version 2 messages. NAT-PMP uses the same port with
     // an earlier version.

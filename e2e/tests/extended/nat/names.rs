@@ -3,19 +3,16 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use sorcha_e2e::lab::{self, Lab};
+use sorcha_e2e::lab;
 use sorcha_e2e::peer::Solo;
-use sorcha_e2e::{figure, skip, wait};
+use sorcha_e2e::{figure, lab_or_skip, wait};
 
 /// Two unresponsive name servers take 10 s (resolv.conf(5), `timeout`).
 const LINKED_WITHIN: Duration = Duration::from_secs(30);
 
 #[test]
 fn dead_name_servers_and_dead_addresses_keep_no_peer_offline() -> anyhow::Result<()> {
-    if let Some(reason) = lab::lacks(&["dnsmasq"]) {
-        skip!("nat::names", reason);
-    }
-    let lab = Lab::new()?;
+    let lab = lab_or_skip!("dnsmasq");
     let public = lab.public.host()?;
     let dead = lab.public.host()?;
     dead.fall_silent()?;
@@ -67,5 +64,5 @@ fn dead_name_servers_and_dead_addresses_keep_no_peer_offline() -> anyhow::Result
             .with_context(|| peer.log())?;
         took.push(format!("{name} {:.1?}", began.elapsed()));
     }
-    figure("nat::names", &format!("linked after {}", took.join(", ")))
+    figure(&format!("linked after {}", took.join(", ")))
 }

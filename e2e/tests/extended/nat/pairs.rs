@@ -11,7 +11,7 @@ use sorcha_e2e::office::Office;
 use sorcha_e2e::shops::{
     Nat, OPEN_REGISTER, Setup, ShopNetwork, await_connected, await_path, deliver_order, find_peer,
 };
-use sorcha_e2e::{skip, wait};
+use sorcha_e2e::{lab_or_skip, require, wait};
 
 /// Starts the head office at 192.168.1.2, behind a router that forwards its port only from outside.
 fn start_office_behind_router(lab: &Lab) -> anyhow::Result<(Gateway, Office)> {
@@ -34,10 +34,7 @@ fn await_status(machine: &Office, description: &str, holds: impl Fn(&Value) -> b
 
 #[test]
 fn a_second_pc_in_the_office_is_not_away_and_links_through_the_nats() -> anyhow::Result<()> {
-    if let Some(reason) = lab::lacks(&[]) {
-        skip!("nat::second_pc", reason);
-    }
-    let lab = Lab::new()?;
+    let lab = lab_or_skip!();
     let (router, mut office) = start_office_behind_router(&lab)?;
     let host = router.lan.host()?;
     let address = json!([format!("{}:7450", host.ipv4)]);
@@ -55,10 +52,7 @@ fn a_second_pc_in_the_office_is_not_away_and_links_through_the_nats() -> anyhow:
 
 #[test]
 fn tills_link_to_other_shops_although_one_has_the_lan_address_of_the_office() -> anyhow::Result<()> {
-    if let Some(reason) = lab::lacks(&[]) {
-        skip!("nat::same_lan_address", reason);
-    }
-    let lab = Lab::new()?;
+    let lab = lab_or_skip!();
     let (_router, mut office) = start_office_behind_router(&lab)?;
     let mut shops = Vec::new();
     let mut tills = Vec::new();
@@ -84,9 +78,7 @@ fn tills_link_to_other_shops_although_one_has_the_lan_address_of_the_office() ->
 
 #[test]
 fn without_the_office_a_shop_returns_after_a_drop_of_its_line_and_after_a_restart() -> anyhow::Result<()> {
-    if let Some(reason) = lab::lacks(&[]) {
-        skip!("nat::short_drop", reason);
-    }
+    require!(lab::check_needs(&[]));
     ShopNetwork::run(&Setup::default(), |network| {
         network.add_shop(Nat::Dropping, &["paris"])?;
         network.add_shop(Nat::Dropping, &["rome"])?;
@@ -110,10 +102,7 @@ fn without_the_office_a_shop_returns_after_a_drop_of_its_line_and_after_a_restar
 
 #[test]
 fn a_shop_that_reaches_the_office_over_ipv6_links_to_one_without_ipv6() -> anyhow::Result<()> {
-    if let Some(reason) = lab::lacks(&[]) {
-        skip!("nat::two_families", reason);
-    }
-    let lab = Lab::new()?;
+    let lab = lab_or_skip!();
     let host = lab.public.host()?;
     let ipv4 = format!("{}:7450", host.ipv4);
     let ipv6 = format!("[{}]:7450", host.ipv6.context("the public network has IPv6")?);
@@ -135,10 +124,7 @@ fn a_shop_that_reaches_the_office_over_ipv6_links_to_one_without_ipv6() -> anyho
 fn a_port_that_is_forwarded_later_and_a_new_public_address_are_noticed() -> anyhow::Result<()> {
     /// After this long, reading the status has the port tested again.
     const STATUS_PAUSE: Duration = Duration::from_secs(31);
-    if let Some(reason) = lab::lacks(&[]) {
-        skip!("nat::new_public_address", reason);
-    }
-    let lab = Lab::new()?;
+    let lab = lab_or_skip!();
     let host = lab.public.host()?;
     let address = host.ipv4;
     let office = Setup::default().init("acme", host, address)?;
@@ -156,9 +142,7 @@ fn a_port_that_is_forwarded_later_and_a_new_public_address_are_noticed() -> anyh
 
 #[test]
 fn the_status_names_the_shop_that_would_be_alone_without_the_office() -> anyhow::Result<()> {
-    if let Some(reason) = lab::lacks(&[]) {
-        skip!("nat::alone", reason);
-    }
+    require!(lab::check_needs(&[]));
     ShopNetwork::run(&Setup::default(), |network| {
         network.add_shop(Nat::Dropping, &["paris"])?;
         network.add_shop(Nat::Dropping, &["rome"])?;

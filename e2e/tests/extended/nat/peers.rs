@@ -6,13 +6,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
-use sorcha_e2e::client::items;
+use sorcha_e2e::client::{SOON, items};
 use sorcha_e2e::lab::{self, Gateway, Host, Lab, Ports};
 use sorcha_e2e::peer::Solo;
-use sorcha_e2e::{figure, released_programs, skip, wait};
-
-/// Timeout for every wait; ample on a working machine.
-const SOON: Duration = Duration::from_secs(60);
+use sorcha_e2e::{figure, lab_or_skip, released_programs, require, wait};
 
 fn status(peer: &Solo) -> Option<Value> {
     peer.cli(&["status", "-o", "json"]).ok()?.ok().ok()?.json().ok()
@@ -76,10 +73,7 @@ fn exchange(peers: &[Solo]) -> anyhow::Result<Duration> {
 
 #[test]
 fn peers_behind_two_nats_exchange_through_a_public_one() -> anyhow::Result<()> {
-    if let Some(reason) = lab::lacks(&[]) {
-        skip!("nat::peers", reason);
-    }
-    let lab = Lab::new()?;
+    let lab = lab_or_skip!();
     let (_gateways, address, peers) = network_behind_two_nats(&lab)?;
     let began = Instant::now();
     let _running = peers.iter().map(Solo::start).collect::<anyhow::Result<Vec<_>>>()?;
@@ -94,10 +88,7 @@ fn peers_behind_two_nats_exchange_through_a_public_one() -> anyhow::Result<()> {
     }
     let known = began.elapsed();
     let took = exchange(&peers)?;
-    figure(
-        "nat::peers",
-        &format!("all is known after {known:.1?}; 30 transactions everywhere after {took:.1?}"),
-    )
+    figure(&format!("all is known after {known:.1?}; 30 transactions everywhere after {took:.1?}"))
 }
 
 #[test]
@@ -105,10 +96,7 @@ fn members_behind_nats_exchange_a_private_register_through_a_peer_that_cannot_re
 {
     const NAME: &str = "confidential-orders";
     const BODY: &str = "forty crates of saffron";
-    if let Some(reason) = lab::lacks(&[]) {
-        skip!("nat::relayed", reason);
-    }
-    let lab = Lab::new()?;
+    let lab = lab_or_skip!();
     let (_gateways, _, peers) = network_behind_two_nats(&lab)?;
     let _running = peers.iter().map(Solo::start).collect::<anyhow::Result<Vec<_>>>()?;
     let carol = &peers[0];
@@ -142,7 +130,7 @@ fn members_behind_nats_exchange_a_private_register_through_a_peer_that_cannot_re
         ensure!(!contains_text(&carol.state(), secret)?, "the relay has stored '{secret}'");
         ensure!(!carol.log().contains(secret), "the relay has logged '{secret}'");
     }
-    figure("nat::relayed", &format!("both members hold both transactions after {took:.1?}"))
+    figure(&format!("both members hold both transactions after {took:.1?}"))
 }
 
 /// Whether any file at or below this path contains the text.
@@ -162,10 +150,8 @@ fn contains_text(path: &Path, text: &str) -> anyhow::Result<bool> {
 
 #[test]
 fn a_released_peer_behind_a_nat_takes_part_beside_peers_that_link_through_nats() -> anyhow::Result<()> {
-    if let Some(reason) = lab::lacks(&[]) {
-        skip!("nat::released", reason);
-    }
-    let released = released_programs!("nat::released");
+    require!(lab::check_needs(&[]));
+    let released = released_programs!();
     let lab = Lab::new()?;
     let public = lab.public.host()?;
     let homes = [lab.public.gateway(Ports::Kept)?, lab.public.gateway(Ports::Kept)?];
@@ -192,10 +178,7 @@ fn a_released_peer_behind_a_nat_takes_part_beside_peers_that_link_through_nats()
 
 #[test]
 fn a_forwarded_port_lets_others_in() -> anyhow::Result<()> {
-    if let Some(reason) = lab::lacks(&[]) {
-        skip!("nat::forwarded", reason);
-    }
-    let lab = Lab::new()?;
+    let lab = lab_or_skip!();
     let home = lab.public.gateway(Ports::Kept)?;
     let behind = home.lan.host()?;
     let public = lab.public.host()?;
@@ -205,15 +188,12 @@ fn a_forwarded_port_lets_others_in() -> anyhow::Result<()> {
     let _running = peers.iter().map(Solo::start).collect::<anyhow::Result<Vec<_>>>()?;
     let addresses = await_reach(&peers[1], "reachable")?;
     ensure!(addresses == serde_json::json!([format!("{}:7450", home.outside.ipv4)]), "{addresses}");
-    figure("nat::forwarded", &format!("told: {addresses}"))
+    figure(&format!("told: {addresses}"))
 }
 
 #[test]
 fn peers_with_ipv6_alone_find_each_other() -> anyhow::Result<()> {
-    if let Some(reason) = lab::lacks(&[]) {
-        skip!("nat::ipv6", reason);
-    }
-    let lab = Lab::new()?;
+    let lab = lab_or_skip!();
     let hosts = [lab.public.host()?, lab.public.host()?, lab.public.host()?];
     for host in &hosts {
         host.only_ipv6()?;
@@ -228,15 +208,12 @@ fn peers_with_ipv6_alone_find_each_other() -> anyhow::Result<()> {
         await_status(peer, "links to both others", |status| status["peersLinked"] == 2)?;
     }
     let took = exchange(&peers)?;
-    figure("nat::ipv6", &format!("30 transactions everywhere after {took:.1?}"))
+    figure(&format!("30 transactions everywhere after {took:.1?}"))
 }
 
 #[test]
 fn the_name_of_a_service_leads_to_its_peers() -> anyhow::Result<()> {
-    if let Some(reason) = lab::lacks(&["dnsmasq"]) {
-        skip!("nat::service", reason);
-    }
-    let lab = Lab::new()?;
+    let lab = lab_or_skip!("dnsmasq");
     let first = lab.public.host()?;
     let second = lab.public.host()?;
     let records = [
@@ -251,15 +228,12 @@ fn the_name_of_a_service_leads_to_its_peers() -> anyhow::Result<()> {
     let began = Instant::now();
     let _running = peers.iter().map(Solo::start).collect::<anyhow::Result<Vec<_>>>()?;
     await_status(&peers[1], "a link", |status| status["peersLinked"] == 1)?;
-    figure("nat::service", &format!("linked after {:.1?}", began.elapsed()))
+    figure(&format!("linked after {:.1?}", began.elapsed()))
 }
 
 #[test]
 fn two_unreachable_peers_report_how_to_fix_their_network() -> anyhow::Result<()> {
-    if let Some(reason) = lab::lacks(&[]) {
-        skip!("nat::nobody", reason);
-    }
-    let lab = Lab::new()?;
+    let lab = lab_or_skip!();
     let home = lab.public.gateway(Ports::Kept)?;
     let other = lab.public.gateway(Ports::Kept)?;
     let address = format!("{}:7450", home.outside.ipv4);
@@ -276,10 +250,7 @@ fn two_unreachable_peers_report_how_to_fix_their_network() -> anyhow::Result<()>
 
 #[test]
 fn a_router_that_maps_ports_lets_others_in_as_long_as_the_peer_runs() -> anyhow::Result<()> {
-    if let Some(reason) = lab::lacks(&["miniupnpd"]) {
-        skip!("nat::mapped", reason);
-    }
-    let lab = Lab::new()?;
+    let lab = lab_or_skip!("miniupnpd");
     let home = lab.public.gateway(Ports::Kept)?;
     let (router, outside) = lab::miniupnpd(&home, true)?;
     let public = lab.public.host()?;
@@ -303,15 +274,12 @@ fn a_router_that_maps_ports_lets_others_in_as_long_as_the_peer_runs() -> anyhow:
     ensure!(!router.log().contains("NOT_AUTHORIZED"), "{}", router.log());
     alice.stop()?;
     ensure!(!mapped(&let_in()?), "the port is still mapped after the peer stopped");
-    figure("nat::mapped", &format!("told: {addresses}"))
+    figure(&format!("told: {addresses}"))
 }
 
 #[test]
 fn a_router_lets_others_in_over_ipv6_where_the_peer_asks_for_it() -> anyhow::Result<()> {
-    if let Some(reason) = lab::lacks(&["miniupnpd"]) {
-        skip!("nat::pinhole", reason);
-    }
-    let lab = Lab::new()?;
+    let lab = lab_or_skip!("miniupnpd");
     let home = lab.public.gateway(Ports::Kept)?;
     let (router, _) = lab::miniupnpd(&home, true)?;
     let behind = home.lan.host()?;
@@ -338,10 +306,7 @@ fn a_router_lets_others_in_over_ipv6_where_the_peer_asks_for_it() -> anyhow::Res
 
 #[test]
 fn a_machine_that_moves_advertises_its_new_address() -> anyhow::Result<()> {
-    if let Some(reason) = lab::lacks(&[]) {
-        skip!("nat::moved", reason);
-    }
-    let lab = Lab::new()?;
+    let lab = lab_or_skip!();
     let first = lab.public.host()?;
     let second = lab.public.host()?;
     let address = format!("{}:7450", first.ipv4);
@@ -353,15 +318,12 @@ fn a_machine_that_moves_advertises_its_new_address() -> anyhow::Result<()> {
     let began = Instant::now();
     let addresses = serde_json::json!([format!("{now}:7450")]);
     await_status(&peers[1], "the new address is told", |status| status["addresses"] == addresses)?;
-    figure("nat::moved", &format!("the new address is told after {:.1?}", began.elapsed()))
+    figure(&format!("the new address is told after {:.1?}", began.elapsed()))
 }
 
 #[test]
 fn calls_and_a_proxy_carry_links_over_ipv6_alone() -> anyhow::Result<()> {
-    if let Some(reason) = lab::lacks(&["squid"]) {
-        skip!("nat::ipv6_ladder", reason);
-    }
-    let lab = Lab::new()?;
+    let lab = lab_or_skip!("squid");
     let names = ["carol", "exchange", "rest", "dave", "proxy"];
     let hosts = names.iter().map(|_| lab.public.host()).collect::<anyhow::Result<Vec<_>>>()?;
     for host in &hosts {
@@ -394,5 +356,5 @@ fn calls_and_a_proxy_carry_links_over_ipv6_alone() -> anyhow::Result<()> {
         wait::until(&format!("a link to carol on '{rung}'"), SOON, to_carol).with_context(|| peer.log())?;
     }
     let took = exchange(&peers)?;
-    figure("nat::ipv6_ladder", &format!("40 transactions everywhere after {took:.1?}"))
+    figure(&format!("40 transactions everywhere after {took:.1?}"))
 }

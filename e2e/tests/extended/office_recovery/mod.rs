@@ -1,31 +1,20 @@
 //! The second year of a network without an operator: backups, lost disks, thieves, new addresses, wrong
 //! clocks and upgrades.
 
+mod registers;
+
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use sorcha_e2e::clock::Clock;
-use sorcha_e2e::lab::{self, Lab, Ports};
+use sorcha_e2e::lab::{Lab, Ports};
 use sorcha_e2e::office::{Office, SOON, await_everywhere, await_mesh};
 use sorcha_e2e::peer_program::PeerProgram;
-use sorcha_e2e::{programs, released_programs, skip, wait};
+use sorcha_e2e::{lab_or_skip, programs, released_programs, wait};
 
 const INIT: [&str; 4] = ["init", "acme", "--name", "office"];
 const DAY_SECONDS: i64 = 24 * 3600;
-
-/// Returns a lab, or skips the test.
-macro_rules! lab {
-    ($test:expr) => {
-        match lab::lacks(&[]) {
-            Some(reason) => skip!($test, reason),
-            None => Lab::new()?,
-        }
-    };
-}
-
-// After the macro, which it uses.
-mod registers;
 
 fn is_quarantined(office: &Office, id: &str) -> Option<bool> {
     Some(office.json("quarantine")?.to_string().contains(id))
@@ -50,9 +39,8 @@ fn refusal(lab: &Lab, invitation: &str) -> anyhow::Result<String> {
 
 #[test]
 fn an_old_backup_of_the_only_issuer_undoes_no_removal_admission_or_cancellation() -> anyhow::Result<()> {
-    let lab = lab!("office_recovery::backup");
-    let folder = tempfile::tempdir()?;
-    let clock = Clock::make(folder.path())?;
+    let lab = lab_or_skip!();
+    let clock = Clock::new()?;
     let mut office = Office::start_program(
         &PeerProgram::current().with_clock(&clock),
         "office",
@@ -102,7 +90,7 @@ fn an_old_backup_of_the_only_issuer_undoes_no_removal_admission_or_cancellation(
 
 #[test]
 fn the_only_reachable_machine_is_reinstalled_and_then_moves() -> anyhow::Result<()> {
-    let lab = lab!("office_recovery::reachable");
+    let lab = lab_or_skip!();
     let first = lab.public.gateway(Ports::Random)?;
     let second = lab.public.gateway(Ports::Random)?;
     let mut office = Office::start("office", lab.public.host()?, &INIT)?;
@@ -141,7 +129,7 @@ fn the_only_reachable_machine_is_reinstalled_and_then_moves() -> anyhow::Result<
 
 #[test]
 fn a_shop_behind_a_nat_that_loses_its_store_finds_the_depot_while_the_office_is_down() -> anyhow::Result<()> {
-    let lab = lab!("office_recovery::fallback");
+    let lab = lab_or_skip!();
     let gateway = lab.public.gateway(Ports::Random)?;
     let mut office = Office::start("office", lab.public.host()?, &INIT)?;
     let depot = office.admit("depot", lab.public.host()?)?;
@@ -168,7 +156,7 @@ fn a_shop_behind_a_nat_that_loses_its_store_finds_the_depot_while_the_office_is_
 
 #[test]
 fn only_transactions_signed_after_a_members_removal_are_quarantined() -> anyhow::Result<()> {
-    let lab = lab!("office_recovery::late");
+    let lab = lab_or_skip!();
     let mut office = Office::start("office", lab.public.host()?, &INIT)?;
     let shop = office.admit("shop", lab.public.host()?)?;
     let laptop = office.admit("laptop", lab.public.host()?)?;
@@ -189,9 +177,8 @@ fn only_transactions_signed_after_a_members_removal_are_quarantined() -> anyhow:
 #[test]
 fn an_absent_member_stays_away_over_restarts_and_its_offline_sale_leaves_the_quarantine() -> anyhow::Result<()>
 {
-    let lab = lab!("office_recovery::absent");
-    let folder = tempfile::tempdir()?;
-    let clock = Clock::make(folder.path())?;
+    let lab = lab_or_skip!();
+    let clock = Clock::new()?;
     let home = lab.public.gateway(Ports::Random)?;
     let mut office = Office::start_program(
         &PeerProgram::current().with_clock(&clock),
@@ -223,7 +210,7 @@ fn an_absent_member_stays_away_over_restarts_and_its_offline_sale_leaves_the_qua
 
 #[test]
 fn the_unseen_removal_by_a_stolen_issuer_holds_until_one_command_undoes_it() -> anyhow::Result<()> {
-    let lab = lab!("office_recovery::thief");
+    let lab = lab_or_skip!();
     let mut office = Office::start("office", lab.public.host()?, &INIT)?;
     let code = office.recovery_code()?;
     let mut paris = office.admit("paris", lab.public.host()?)?;
@@ -261,7 +248,7 @@ fn the_unseen_removal_by_a_stolen_issuer_holds_until_one_command_undoes_it() -> 
 
 #[test]
 fn a_removed_machine_does_not_hide_the_removal_of_another() -> anyhow::Result<()> {
-    let lab = lab!("office_recovery::two_removals");
+    let lab = lab_or_skip!();
     let office = Office::start("office", lab.public.host()?, &INIT)?;
     // The office cannot call them there to deliver its list.
     let gateway = lab.public.gateway(Ports::Random)?;
@@ -279,9 +266,8 @@ fn a_removed_machine_does_not_hide_the_removal_of_another() -> anyhow::Result<()
 
 #[test]
 fn wrong_clocks_harm_no_other_member_and_are_named() -> anyhow::Result<()> {
-    let lab = lab!("office_recovery::clocks");
-    let folder = tempfile::tempdir()?;
-    let clock = Clock::make(folder.path())?;
+    let lab = lab_or_skip!();
+    let clock = Clock::new()?;
     let mut office = Office::start("office", lab.public.host()?, &INIT)?;
     clock.set(-3600)?;
     let slow = Office::start_program(
@@ -327,9 +313,8 @@ fn wrong_clocks_harm_no_other_member_and_are_named() -> anyhow::Result<()> {
 
 #[test]
 fn an_issuer_whose_clock_jumps_ahead_signs_nothing_for_the_future() -> anyhow::Result<()> {
-    let lab = lab!("office_recovery::future_certificate");
-    let folder = tempfile::tempdir()?;
-    let clock = Clock::make(folder.path())?;
+    let lab = lab_or_skip!();
+    let clock = Clock::new()?;
     let program = PeerProgram::current().with_clock(&clock);
     let office = Office::start_program(&program, "office", lab.public.host()?, &INIT)?;
     let shop = Office::start("shop", lab.public.host()?, &["join", &office.invite("shop")?])?;
@@ -350,9 +335,9 @@ fn an_issuer_whose_clock_jumps_ahead_signs_nothing_for_the_future() -> anyhow::R
 
 #[test]
 fn a_released_network_goes_on_while_its_machines_are_upgraded_one_at_a_time() -> anyhow::Result<()> {
-    let old = released_programs!("office_recovery::upgrade");
+    let old = released_programs!();
     for order in [[0, 1, 2], [2, 1, 0]] {
-        let lab = lab!("office_recovery::upgrade");
+        let lab = lab_or_skip!();
         let mut offices =
             vec![Office::start_program(&PeerProgram::at(&old.peer), "office", lab.public.host()?, &INIT)?];
         for name in ["paris", "shop"] {
@@ -397,8 +382,8 @@ fn a_released_network_goes_on_while_its_machines_are_upgraded_one_at_a_time() ->
 
 #[test]
 fn a_member_of_the_release_gives_a_restored_issuer_its_removal_back() -> anyhow::Result<()> {
-    let old = released_programs!("office_recovery::mixed_backup");
-    let lab = lab!("office_recovery::mixed_backup");
+    let old = released_programs!();
+    let lab = lab_or_skip!();
     let mut office = Office::start("office", lab.public.host()?, &INIT)?;
     let shop = Office::start_program(
         &PeerProgram::at(&old.peer),
@@ -446,7 +431,7 @@ fn await_warning(office: &Office, register: &str, expected: &str) -> anyhow::Res
 #[test]
 fn a_removal_names_the_roles_that_it_ends_and_the_commands_of_readmit_bring_them_back() -> anyhow::Result<()>
 {
-    let lab = lab!("office_recovery::readmit");
+    let lab = lab_or_skip!();
     let office = Office::start("office", lab.public.host()?, &INIT)?;
     let berlin = office.admit("berlin", lab.public.host()?)?;
     let shop = office.admit("shop", lab.public.host()?)?;
@@ -507,7 +492,7 @@ fn two_issuers(lab: &Lab) -> anyhow::Result<([Office; 3], String)> {
 
 #[test]
 fn inviting_a_members_name_is_refused_and_what_the_false_machine_signed_is_listed() -> anyhow::Result<()> {
-    let lab = lab!("office_recovery::false_machine");
+    let lab = lab_or_skip!();
     let ([office, paris, mut shop], code) = two_issuers(&lab)?;
     office.await_held(&paris.submit(&[])?)?;
     let since = jiff::Timestamp::now().to_string();
@@ -542,7 +527,7 @@ fn inviting_a_members_name_is_refused_and_what_the_false_machine_signed_is_liste
 
 #[test]
 fn readmit_lists_the_removals_that_the_member_has_from_a_removed_issuer() -> anyhow::Result<()> {
-    let lab = lab!("office_recovery::brought_removals");
+    let lab = lab_or_skip!();
     let ([mut office, mut paris, mut shop], code) = two_issuers(&lab)?;
     drop(office.admit("laptop", lab.public.host()?)?);
     paris.await_state("laptop", "away")?;

@@ -1,16 +1,15 @@
 //! What removals, readmissions and new machines do to the roles and the transactions of private registers.
 
 use anyhow::{Context as _, ensure};
-use sorcha_e2e::lab::{self, Lab};
 use sorcha_e2e::office::{Office, SOON, await_mesh};
-use sorcha_e2e::{skip, wait};
+use sorcha_e2e::{lab_or_skip, wait};
 
 use super::INIT;
 
 #[test]
 fn a_name_that_is_invited_again_after_a_removal_has_no_role_and_a_reinstalled_one_keeps_its()
 -> anyhow::Result<()> {
-    let lab = lab!("office_recovery::roles");
+    let lab = lab_or_skip!();
     let office = Office::start("office", lab.public.host()?, &INIT)?;
     let mut owner = office.admit("owner", lab.public.host()?)?;
     let mut shop = office.admit("shop", lab.public.host()?)?;
@@ -46,7 +45,7 @@ fn a_name_that_is_invited_again_after_a_removal_has_no_role_and_a_reinstalled_on
 
 #[test]
 fn the_only_owner_gets_its_register_back_after_a_reinstall_and_changes_it() -> anyhow::Result<()> {
-    let lab = lab!("office_recovery::reinstalled_owner");
+    let lab = lab_or_skip!();
     let office = Office::start("office", lab.public.host()?, &INIT)?;
     let mut owner = office.admit("owner", lab.public.host()?)?;
     let shop = office.admit("shop", lab.public.host()?)?;
@@ -64,7 +63,7 @@ fn the_only_owner_gets_its_register_back_after_a_reinstall_and_changes_it() -> a
 #[test]
 fn the_register_of_a_removed_owner_is_claimed_and_given_to_the_machine_that_replaces_it() -> anyhow::Result<()>
 {
-    let lab = lab!("office_recovery::removed_owner");
+    let lab = lab_or_skip!();
     let office = Office::start("office", lab.public.host()?, &INIT)?;
     let mut owner = office.admit("owner", lab.public.host()?)?;
     let shop = office.admit("shop", lab.public.host()?)?;
@@ -95,7 +94,7 @@ fn the_register_of_a_removed_owner_is_claimed_and_given_to_the_machine_that_repl
 #[test]
 fn a_readmitted_owner_whose_register_was_claimed_is_advised_to_consent_and_nothing_else() -> anyhow::Result<()>
 {
-    let lab = lab!("office_recovery::claimed_meanwhile");
+    let lab = lab_or_skip!();
     let office = Office::start("office", lab.public.host()?, &INIT)?;
     let shop = office.admit("shop", lab.public.host()?)?;
     await_mesh(&[&office, &shop])?;
@@ -118,7 +117,7 @@ fn a_readmitted_owner_whose_register_was_claimed_is_advised_to_consent_and_nothi
 
 #[test]
 fn an_audit_warns_when_its_list_may_be_incomplete() -> anyhow::Result<()> {
-    let lab = lab!("office_recovery::incomplete_audit");
+    let lab = lab_or_skip!();
     let office = Office::start("office", lab.public.host()?, &INIT)?;
     let mut shop = office.admit("shop", lab.public.host()?)?;
     let laptop = office.admit("laptop", lab.public.host()?)?;
@@ -137,7 +136,7 @@ fn an_audit_warns_when_its_list_may_be_incomplete() -> anyhow::Result<()> {
 
 #[test]
 fn what_a_shop_confirmed_before_it_heard_of_a_removal_stays_valid_whatever_its_date() -> anyhow::Result<()> {
-    let lab = lab!("office_recovery::late_order");
+    let lab = lab_or_skip!();
     let mut office = Office::start("office", lab.public.host()?, &INIT)?;
     let mut shop = office.admit("shop", lab.public.host()?)?;
     let mut laptop = office.admit("laptop", lab.public.host()?)?;
@@ -164,7 +163,7 @@ fn what_a_shop_confirmed_before_it_heard_of_a_removal_stays_valid_whatever_its_d
 
 #[test]
 fn a_machine_that_is_no_member_does_not_publish_the_short_name_of_a_private_register() -> anyhow::Result<()> {
-    let lab = lab!("office_recovery::wrong_machine");
+    let lab = lab_or_skip!();
     let mut office = Office::start("office", lab.public.host()?, &INIT)?;
     let mut shop = office.admit("shop", lab.public.host()?)?;
     let is_refused = |machine: &Office| {
@@ -186,7 +185,7 @@ fn a_machine_that_is_no_member_does_not_publish_the_short_name_of_a_private_regi
 
 #[test]
 fn a_machine_that_is_away_is_removed_only_with_consent() -> anyhow::Result<()> {
-    let lab = lab!("office_recovery::remove_absent");
+    let lab = lab_or_skip!();
     let office = Office::start("office", lab.public.host()?, &INIT)?;
     let mut shop = office.admit("shop", lab.public.host()?)?;
     await_mesh(&[&office, &shop])?;
@@ -199,7 +198,7 @@ fn a_machine_that_is_away_is_removed_only_with_consent() -> anyhow::Result<()> {
 
 #[test]
 fn a_replaced_member_that_meets_no_other_member_does_not_publish_a_short_name() -> anyhow::Result<()> {
-    let lab = lab!("office_recovery::replaced_offline");
+    let lab = lab_or_skip!();
     let mut office = Office::start("office", lab.public.host()?, &INIT)?;
     let mut shop = office.admit("shop", lab.public.host()?)?;
     let outsider = office.admit("outsider", lab.public.host()?)?;
@@ -240,7 +239,7 @@ fn a_replaced_member_that_meets_no_other_member_does_not_publish_a_short_name() 
 
 #[test]
 fn a_removed_member_is_named_by_an_import_and_warns_its_readers() -> anyhow::Result<()> {
-    let lab = lab!("office_recovery::former_member");
+    let lab = lab_or_skip!();
     let office = Office::start("office", lab.public.host()?, &INIT)?;
     let shop = office.admit("shop", lab.public.host()?)?;
     await_mesh(&[&office, &shop])?;

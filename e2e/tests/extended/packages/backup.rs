@@ -5,9 +5,9 @@ use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use sorcha_e2e::client::{items, text};
 use sorcha_e2e::lab::Lab;
-use sorcha_e2e::{skip, wait};
+use sorcha_e2e::{require, wait};
 
-use crate::packages::machine::{Disk, Machine, SOON, lacks, package};
+use crate::packages::machine::{Disk, Machine, SOON, check_needs, package};
 
 const LOCATION: &str = "/srv/backup";
 const DROP_IN: &str = "/etc/systemd/system/sorcha-peer.service.d/backup.conf";
@@ -68,9 +68,7 @@ fn set_up_backup(machine: &Machine) -> anyhow::Result<()> {
 
 #[test]
 fn the_service_backs_up_across_a_reboot_and_complains_when_the_location_is_gone() -> anyhow::Result<()> {
-    if let Some(reason) = lacks() {
-        skip!("packages::backup", reason);
-    }
+    require!(check_needs());
     let lab = Lab::new()?;
     let host = lab.public.host()?;
     let disk = Disk::new()?;

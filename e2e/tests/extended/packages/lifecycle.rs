@@ -6,9 +6,9 @@ use std::process::Command;
 use anyhow::{Context as _, ensure};
 use sorcha_e2e::lab::Lab;
 use sorcha_e2e::released::{Release, Released};
-use sorcha_e2e::{programs, skip};
+use sorcha_e2e::{programs, require, skip};
 
-use crate::packages::machine::{Disk, Machine, lacks, package};
+use crate::packages::machine::{Disk, Machine, check_needs, package};
 
 /// Builds `$0/released.deb` as the release did, from its packaging files below `$0`, its program `$1` and its
 /// version `$2`.
@@ -39,7 +39,7 @@ pub(super) fn released_package(programs: &Released) -> anyhow::Result<(tempfile:
 
 /// The programs of a release, or why its package cannot be tested here.
 pub(super) fn find_programs(release: Release) -> Result<&'static Released, String> {
-    lacks().map_or(Ok(()), Err)?;
+    check_needs()?;
     if !release.is_in_history() {
         return Err("this clone lacks the released commit".to_owned());
     }
@@ -83,10 +83,7 @@ fn create_token_as_told(machine: &Machine, package: &Path) -> anyhow::Result<()>
 #[test]
 fn an_upgrade_waits_until_the_peer_can_start_and_applications_have_a_token() -> anyhow::Result<()> {
     const AS_TILL: &str = "setpriv --reuid till --regid till --init-groups";
-    let programs = match find_programs(Release::Fifth) {
-        Ok(programs) => programs,
-        Err(reason) => skip!("packages::checked_upgrade", reason),
-    };
+    let programs = require!(find_programs(Release::Latest));
     let (_sources, released) = released_package(programs)?;
     let current = package("sorcha-peer_")?;
     let lab = Lab::new()?;
@@ -123,10 +120,7 @@ fn an_upgrade_waits_until_the_peer_can_start_and_applications_have_a_token() -> 
 
 #[test]
 fn a_released_peer_is_upgraded_removed_reinstalled_and_purged() -> anyhow::Result<()> {
-    let programs = match find_programs(Release::LATEST) {
-        Ok(programs) => programs,
-        Err(reason) => skip!("packages::lifecycle", reason),
-    };
+    let programs = require!(find_programs(Release::Latest));
     let (_sources, released) = released_package(programs)?;
     let current = package("sorcha-peer_")?;
     let lab = Lab::new()?;
@@ -174,10 +168,7 @@ fn a_released_peer_is_upgraded_removed_reinstalled_and_purged() -> anyhow::Resul
 
 #[test]
 fn an_upgrade_that_skips_the_latest_release_is_aborted() -> anyhow::Result<()> {
-    let programs = match find_programs(Release::Fourth) {
-        Ok(programs) => programs,
-        Err(reason) => skip!("packages::too_old", reason),
-    };
+    let programs = require!(find_programs(Release::Refused));
     let (_sources, released) = released_package(programs)?;
     let lab = Lab::new()?;
     let host = lab.public.host()?;
@@ -191,9 +182,7 @@ fn an_upgrade_that_skips_the_latest_release_is_aborted() -> anyhow::Result<()> {
 
 #[test]
 fn a_stopped_or_disabled_peer_stays_so_through_upgrade_and_reinstallation() -> anyhow::Result<()> {
-    if let Some(reason) = lacks() {
-        skip!("packages::stopped", reason);
-    }
+    require!(check_needs());
     let lab = Lab::new()?;
     let current = package("sorcha-peer_")?;
     let host = lab.public.host()?;
@@ -209,9 +198,7 @@ fn a_stopped_or_disabled_peer_stays_so_through_upgrade_and_reinstallation() -> a
 
 #[test]
 fn a_purge_leaves_nothing_of_an_unused_package_and_copies_nothing_off_a_data_disk() -> anyhow::Result<()> {
-    if let Some(reason) = lacks() {
-        skip!("packages::purge", reason);
-    }
+    require!(check_needs());
     let lab = Lab::new()?;
     let current = package("sorcha-peer_")?;
     let host = lab.public.host()?;
@@ -239,11 +226,9 @@ fn a_purge_leaves_nothing_of_an_unused_package_and_copies_nothing_off_a_data_dis
 
 #[test]
 fn lintian_reports_no_error() -> anyhow::Result<()> {
-    if let Some(reason) = lacks() {
-        skip!("packages::lintian", reason);
-    }
+    require!(check_needs());
     if Command::new("lintian").arg("--version").output().is_err() {
-        skip!("packages::lintian", "lintian is not installed (`apt-get install lintian`)");
+        skip!("lintian is not installed (`apt-get install lintian`)");
     }
     let mut lintian = Command::new("lintian");
     lintian.args(["--no-cfg", "--allow-root", "--fail-on", "error"]);

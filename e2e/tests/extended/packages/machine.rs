@@ -41,15 +41,14 @@ pub(crate) fn package(prefix: &str) -> anyhow::Result<PathBuf> {
     Ok(packages().join(name.with_context(|| format!("a package {prefix}"))?))
 }
 
-/// The tarball of this version.
 pub(crate) fn tarball() -> anyhow::Result<PathBuf> {
     package(concat!("sorcha-", env!("CARGO_PKG_VERSION")))
 }
 
-/// Why no machine can run here.
-pub(crate) fn lacks() -> Option<String> {
+/// Fails with the reason why no machine can run here.
+pub(crate) fn check_needs() -> Result<(), String> {
     if !packages().join("SHA256SUMS").exists() {
-        return Some("no packages are built: run `cargo xtask package`".to_owned());
+        return Err("no packages are built: run `cargo xtask package`".to_owned());
     }
     let needed = [
         ("/usr/bin/dpkg-deb", "dpkg"),
@@ -57,11 +56,11 @@ pub(crate) fn lacks() -> Option<String> {
         (SYSTEMD, "systemd"),
     ];
     if let Some((_, package)) = needed.iter().find(|(path, _)| !Path::new(path).exists()) {
-        return Some(format!("{package} is not installed (`apt-get install {package}`)"));
+        return Err(format!("{package} is not installed (`apt-get install {package}`)"));
     }
-    lab::lacks(&[]).or_else(lacks_overlay).or_else(|| {
-        create_control_group().err().map(|error| format!("this system makes no control group: {error:#}"))
-    })
+    lab::check_needs(&[])?;
+    lacks_overlay().map_or(Ok(()), Err)?;
+    create_control_group().map(drop).map_err(|error| format!("this system makes no control group: {error:#}"))
 }
 
 fn lacks_overlay() -> Option<String> {
@@ -214,7 +213,6 @@ impl Machine {
         peer.await_ready("the peer answers", SOON, || self.status()).map(drop)
     }
 
-    /// The status of the running peer.
     pub(crate) fn status(&self) -> Option<Value> {
         self.run(&["sorcha-peer", "status", "-o", "json"]).ok()?.ok().ok()?.json().ok()
     }

@@ -13,9 +13,9 @@ use std::time::Instant;
 
 use anyhow::ensure;
 use sorcha_e2e::lab::{Host, Lab, Ports};
-use sorcha_e2e::{figure, programs, skip};
+use sorcha_e2e::{figure, programs, require};
 
-use crate::packages::machine::{Machine, lacks, package, packages};
+use crate::packages::machine::{Machine, check_needs, package, packages};
 
 fn installed(host: &Host) -> anyhow::Result<Machine> {
     let machine = Machine::without_systemd(host)?;
@@ -25,9 +25,7 @@ fn installed(host: &Host) -> anyhow::Result<Machine> {
 
 #[test]
 fn five_offices_are_built_with_the_commands_of_the_start_page() -> anyhow::Result<()> {
-    if let Some(reason) = lacks() {
-        skip!("packages::offices", reason);
-    }
+    require!(check_needs());
     let lab = Lab::new()?;
     let began = Instant::now();
     let homes = [lab.public.gateway(Ports::Kept)?, lab.public.gateway(Ports::Random)?];
@@ -49,14 +47,12 @@ fn five_offices_are_built_with_the_commands_of_the_start_page() -> anyhow::Resul
     // Everything belongs to the user that the service runs as.
     let owners = office.run(&["find", "/var/lib/sorcha", "!", "-user", "sorcha"])?.ok()?.text();
     ensure!(owners.is_empty(), "not the service's: {owners}");
-    figure("packages::offices", &format!("installed and linked after {:.1?}", began.elapsed()))
+    figure(&format!("installed and linked after {:.1?}", began.elapsed()))
 }
 
 #[test]
 fn systemd_accepts_the_service_and_checksums_match() -> anyhow::Result<()> {
-    if let Some(reason) = lacks() {
-        skip!("packages::service", reason);
-    }
+    require!(check_needs());
     programs::run(
         Command::new("sha256sum").args(["--check", "--strict", "SHA256SUMS"]).current_dir(packages()),
     )?
@@ -74,5 +70,5 @@ fn systemd_accepts_the_service_and_checksums_match() -> anyhow::Result<()> {
     ensure!(!output.err.contains("sorcha-peer.service"), "{}", output.err);
     let exposure = machine.run(&["systemd-analyze", "security", "--offline=true", "--threshold=20", unit])?;
     ensure!(exposure.code == Some(0), "{}", exposure.text());
-    figure("packages::service", exposure.text().lines().last().unwrap_or_default())
+    figure(exposure.text().lines().last().unwrap_or_default())
 }

@@ -7,9 +7,9 @@ use std::process::Command;
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
-use sorcha_e2e::{programs, skip};
+use sorcha_e2e::{programs, require};
 
-use crate::packages::machine::{lacks, package, tarball};
+use crate::packages::machine::{check_needs, package, tarball};
 
 /// The crates of the registry, as `name-version`, whose source files a program names in its panics and log
 /// messages.
@@ -23,9 +23,7 @@ fn crates_named_in(program: &Path) -> anyhow::Result<BTreeSet<String>> {
 #[test]
 fn each_program_has_a_bill_of_materials_with_its_checksum_and_every_crate_that_it_names() -> anyhow::Result<()>
 {
-    if let Some(reason) = lacks() {
-        skip!("packages::sbom", reason);
-    }
+    require!(check_needs());
     let unpacked = tempfile::tempdir()?;
     let mut tar = Command::new("tar");
     tar.arg("-xzf").arg(tarball()?).arg("--strip-components=1").current_dir(unpacked.path());

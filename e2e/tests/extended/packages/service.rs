@@ -3,9 +3,9 @@
 
 use anyhow::ensure;
 use sorcha_e2e::lab::{self, Host, Lab};
-use sorcha_e2e::skip;
+use sorcha_e2e::{lab_or_skip, require};
 
-use crate::packages::machine::{Machine, lacks, package, tarball};
+use crate::packages::machine::{Machine, check_needs, package, tarball};
 
 fn installed(host: &Host) -> anyhow::Result<Machine> {
     let machine = Machine::with_systemd(host)?;
@@ -15,9 +15,7 @@ fn installed(host: &Host) -> anyhow::Result<Machine> {
 
 #[test]
 fn the_service_runs_with_any_umask_and_state_directory() -> anyhow::Result<()> {
-    if let Some(reason) = lacks() {
-        skip!("packages::state", reason);
-    }
+    require!(check_needs());
     let lab = Lab::new()?;
     let host = lab.public.host()?;
     let machine = installed(&host)?;
@@ -57,10 +55,8 @@ fn the_service_runs_with_any_umask_and_state_directory() -> anyhow::Result<()> {
 
 #[test]
 fn the_service_dials_through_the_proxy_that_join_has_used() -> anyhow::Result<()> {
-    if let Some(reason) = lacks().or_else(|| lab::lacks(&["squid"])) {
-        skip!("packages::proxy", reason);
-    }
-    let lab = Lab::new()?;
+    require!(check_needs());
+    let lab = lab_or_skip!("squid");
     let [office_host, shop_host, proxy_host] = [lab.public.host()?, lab.public.host()?, lab.public.host()?];
     let _squid = lab::squid(&proxy_host)?;
     for address in office_host.addresses() {
@@ -79,9 +75,7 @@ fn the_service_dials_through_the_proxy_that_join_has_used() -> anyhow::Result<()
 
 #[test]
 fn the_tarball_gives_a_service_with_its_own_user() -> anyhow::Result<()> {
-    if let Some(reason) = lacks() {
-        skip!("packages::tarball", reason);
-    }
+    require!(check_needs());
     let lab = Lab::new()?;
     let host = lab.public.host()?;
     let machine = Machine::with_systemd(&host)?;
@@ -99,9 +93,7 @@ fn the_static_program_loads_no_name_service_module() -> anyhow::Result<()> {
     /// A module that ends the program that loads it.
     const MODULE: &str =
         "#include <unistd.h>\n__attribute__((constructor)) static void end(void) { _exit(99); }";
-    if let Some(reason) = lacks() {
-        skip!("packages::nss", reason);
-    }
+    require!(check_needs());
     let lab = Lab::new()?;
     let host = lab.public.host()?;
     let mut machine = Machine::without_systemd(&host)?;

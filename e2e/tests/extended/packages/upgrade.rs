@@ -5,22 +5,22 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, ensure};
+use sorcha_e2e::files::repository;
 use sorcha_e2e::lab::{Lab, Ports};
 use sorcha_e2e::released::Release;
-use sorcha_e2e::{figure, programs, skip, wait};
+use sorcha_e2e::{figure, programs, require, skip, wait};
 
 use crate::packages::lifecycle::{find_programs, released_package, without_complaint};
 use crate::packages::machine::{Machine, SOON, package};
 
 const NAMES: [&str; 3] = ["office", "berlin", "paris"];
-/// The application's folder.
 const HOME: &str = "/srv/shop";
 /// Between two steps, each application consumes so many new transactions of every machine.
 const TRANSACTIONS_PER_STEP: usize = 20;
 
 /// The commands of the section "Give applications a token".
 fn read_token_steps() -> anyhow::Result<String> {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/operating/upgrade.md");
+    let page = repository("docs/operating/upgrade.md");
     let page = std::fs::read_to_string(page)?;
     let (_, section) = page.split_once("### Give applications a token").context("the section is missing")?;
     let lines = section.lines().take_while(|line| !line.starts_with('#'));
@@ -78,14 +78,10 @@ fn await_progress(machines: &[Machine]) -> anyhow::Result<()> {
 
 #[test]
 fn a_network_of_the_latest_release_is_upgraded_under_load_and_loses_nothing() -> anyhow::Result<()> {
-    let test = "packages::upgrade_under_load";
-    let [.., latest] = Release::ALL;
-    let programs = match find_programs(latest) {
-        Ok(programs) => programs,
-        Err(reason) => skip!(test, reason),
-    };
+    let latest = Release::Latest;
+    let programs = require!(find_programs(latest));
     if !Path::new("/usr/bin/python3").exists() {
-        skip!(test, "python3 is not installed (`apt-get install python3`)");
+        skip!("python3 is not installed (`apt-get install python3`)");
     }
     let (sources, released) = released_package(programs)?;
     let application = pack_application(latest, sources.path())?;
@@ -125,10 +121,7 @@ fn a_network_of_the_latest_release_is_upgraded_under_load_and_loses_nothing() ->
         await_progress(&machines).with_context(|| format!("after the upgrade of {name}"))?;
     }
     let (published, repeated) = check_outcome(&machines)?;
-    figure(
-        test,
-        &format!("{published} transactions at 3 machines, none lost, {repeated} deliveries repeated"),
-    )
+    figure(&format!("{published} transactions at 3 machines, none lost, {repeated} deliveries repeated"))
 }
 
 /// Ends the load, and checks each machine. Returns the numbers of transactions and of repeated deliveries.

@@ -1,16 +1,16 @@
 //! A store of format 7 and a backup, both written by 0.2.0, open with everything that was in them.
 
-use std::time::Duration;
-
 use anyhow::Context as _;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
+use sorcha_e2e::client::SOON;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::plain::{self, Answer};
+use sorcha_e2e::released::{extract, released};
+use sorcha_e2e::{needs, require};
 
-use crate::released::{assert_includes, extract};
+use crate::released::assert_includes;
 
-const SOON: Duration = Duration::from_secs(60);
 /// The first transactions of the store, which the backup has too. The others are in the outbox.
 const BACKED_UP: usize = 288;
 
@@ -36,7 +36,7 @@ fn get(peer: &Solo, path: &str) -> anyhow::Result<Answer> {
 }
 
 fn read_lines(file: &str) -> anyhow::Result<Vec<Value>> {
-    let text = std::fs::read_to_string(crate::released::released(file))?;
+    let text = std::fs::read_to_string(released(file))?;
     Ok(text.lines().map(serde_json::from_str).collect::<Result<_, _>>()?)
 }
 
@@ -75,7 +75,7 @@ fn check_contents(peer: &Solo, held: &[Value]) -> anyhow::Result<()> {
 
 #[test]
 fn the_store_of_a_killed_peer_opens_whole() -> anyhow::Result<()> {
-    skip_without_xz!();
+    require!(needs::program("xz"));
     let peer = unpack()?;
     let held = read_lines("29e9f09/held-by-peers-0.jsonl")?;
     let _running = peer.start()?;
@@ -88,7 +88,7 @@ fn the_store_of_a_killed_peer_opens_whole() -> anyhow::Result<()> {
 
 #[test]
 fn a_released_backup_is_verified_restored_and_continued() -> anyhow::Result<()> {
-    skip_without_xz!();
+    require!(needs::program("xz"));
     let peer = unpack()?;
     let mut held = read_lines("29e9f09/held-by-peers-0.jsonl")?;
     std::fs::remove_dir_all(peer.state())?;

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use prost_types::field_descriptor_proto::{Label, Type};
 use prost_types::{DescriptorProto, FileDescriptorProto, FileDescriptorSet};
+use sorcha_e2e::files::repository;
 use sorcha_e2e::released::Release;
 use sorcha_e2e::released_sources;
 
@@ -13,12 +14,8 @@ use sorcha_e2e::released_sources;
 fn every_released_call_and_field_keeps_its_number_and_type() -> anyhow::Result<()> {
     let lines =
         |top: &Path| anyhow::Ok(compile(top)?.file.iter().flat_map(listed).collect::<BTreeSet<String>>());
-    let now = lines(&Path::new(env!("CARGO_MANIFEST_DIR")).join(".."))?;
-    let sources = released_sources!(
-        "every_released_call_and_field_keeps_its_number_and_type",
-        Release::LATEST,
-        &["proto/proto"]
-    );
+    let now = lines(&repository(""))?;
+    let sources = released_sources!(Release::Latest, &["proto/proto"]);
     let before = lines(sources.path())?;
     assert!(before.len() > 250, "the release has only {} calls and fields", before.len());
     assert_eq!(
@@ -31,7 +28,7 @@ fn every_released_call_and_field_keeps_its_number_and_type() -> anyhow::Result<(
 
 #[test]
 fn every_file_names_its_java_package() -> anyhow::Result<()> {
-    for file in compile(&Path::new(env!("CARGO_MANIFEST_DIR")).join(".."))?.file {
+    for file in compile(&repository(""))?.file {
         let java_package = file.options.as_ref().map(prost_types::FileOptions::java_package);
         assert_eq!(java_package, Some("sorcha.peer.v1"), "{}", file.name());
     }

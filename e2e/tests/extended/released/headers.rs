@@ -9,7 +9,7 @@ use sorcha_e2e::{plain, released_programs};
 fn a_released_peer_stores_and_relays_the_largest_headers() -> anyhow::Result<()> {
     // Enough to share signatures and frames.
     const COUNT: usize = 100;
-    let released = released_programs!("a_released_peer_stores_and_relays_the_largest_headers");
+    let released = released_programs!();
     let [origin, relay, reader] = network(["origin", "relay", "reader"])?;
     let relay = relay.by(&released.peer);
     let [origin_runs, relay_runs] = start_linked([&origin, &relay])?;

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
+use sorcha_e2e::client::SOON;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::programs::{self, ProgramOutput, run};
 use sorcha_e2e::released::{Release, Released};
 use sorcha_e2e::{load, released_programs, skip, store_files, wait};
 
-const SOON: Duration = Duration::from_secs(60);
 /// Transactions of which an import writes several groups.
 const MANY: usize = 5_000;
 const BODY_BYTES: usize = 1024;
@@ -118,10 +118,7 @@ fn kill_until_imported(peer: &Solo, seed: usize) -> anyhow::Result<Vec<Duration>
 #[test]
 fn a_store_is_imported_although_the_peer_is_killed_at_random_moments() -> anyhow::Result<()> {
     const IMPORTS: usize = 3;
-    let released = released_programs!(
-        "a_store_is_imported_although_the_peer_is_killed_at_random_moments",
-        Release::Second
-    );
+    let released = released_programs!(Release::Imported);
     let (peer, contents) = fill_and_kill(released, MANY)?;
     let backup = peer.path().join("backup");
     copy_contents(&peer.state(), &backup)?;
@@ -139,8 +136,7 @@ fn a_store_is_imported_although_the_peer_is_killed_at_random_moments() -> anyhow
 
 #[test]
 fn an_import_by_way_of_another_folder_leaves_nothing_there() -> anyhow::Result<()> {
-    let released =
-        released_programs!("an_import_by_way_of_another_folder_leaves_nothing_there", Release::Second);
+    let released = released_programs!(Release::Imported);
     let (peer, contents) = fill_and_kill(released, 100)?;
     let via = peer.path().join("spare");
     let before = store_files::read_files(&peer.state())?;
@@ -161,8 +157,7 @@ fn an_import_by_way_of_another_folder_leaves_nothing_there() -> anyhow::Result<(
 fn a_disk_without_room_for_both_stores_is_imported_by_way_of_another() -> anyhow::Result<()> {
     /// An import needs 16 MiB beside the size of the transactions.
     const FREE_BYTES: usize = 17 * 1024 * 1024;
-    let test = "a_disk_without_room_for_both_stores_is_imported_by_way_of_another";
-    let released = released_programs!(test, Release::Second);
+    let released = released_programs!(Release::Imported);
     let (peer, contents) = fill_and_kill(released, MANY)?;
     let backup = peer.path().join("backup");
     copy_contents(&peer.state(), &backup)?;
@@ -170,7 +165,7 @@ fn a_disk_without_room_for_both_stores_is_imported_by_way_of_another() -> anyhow
     let size = format!("size={}", old_bytes + FREE_BYTES);
     let mounted = run(Command::new("mount").args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(peer.state()));
     if mounted.and_then(ProgramOutput::ok).is_err() {
-        skip!(test, "mounting a tmpfs needs root");
+        skip!("mounting a tmpfs needs root");
     }
     let result = copy_contents(&backup, &peer.state()).and_then(|()| import_on_small_disk(&peer, &contents));
     Command::new("umount").arg("-l").arg(peer.state()).status()?;

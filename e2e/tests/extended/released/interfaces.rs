@@ -11,7 +11,7 @@ use crate::released::missing;
 
 #[test]
 fn every_released_command_and_flag_is_still_there() -> anyhow::Result<()> {
-    let released = released_programs!("every_released_command_and_flag_is_still_there");
+    let released = released_programs!();
     for (name, least) in [("sorcha-peer", 60), ("sorcha-operator", 60), ("sorcha-bridge", 10)] {
         let before = offered(&released.directory.join(name))?;
         let now = offered(&directory().join(name))?;
@@ -64,7 +64,7 @@ fn offered(program: &Path) -> anyhow::Result<BTreeSet<String>> {
 
 #[test]
 fn every_released_field_of_the_manifest_is_still_there() -> anyhow::Result<()> {
-    let released = released_programs!("every_released_field_of_the_manifest_is_still_there");
+    let released = released_programs!();
     let before = definition(&released.operator)?;
     let now = definition(&directory().join("sorcha-operator"))?;
     let mut old = Schema::default();

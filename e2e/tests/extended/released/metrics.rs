@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use sorcha_e2e::files::repository;
 use sorcha_e2e::programs::{command_of, directory, run};
 use sorcha_e2e::released::Release;
 use sorcha_e2e::{released_programs, released_sources};
@@ -11,7 +12,7 @@ use crate::released::missing;
 
 #[test]
 fn every_released_metric_keeps_its_name_type_and_labels() -> anyhow::Result<()> {
-    let released = released_programs!("every_released_metric_keeps_its_name_type_and_labels");
+    let released = released_programs!();
     for (old, name) in [(&released.peer, "sorcha-peer"), (&released.operator, "sorcha-operator")] {
         let before = shown(old)?;
         let now = shown(&directory().join(name))?;
@@ -44,8 +45,8 @@ fn every_released_alert_keeps_its_name() -> anyhow::Result<()> {
         let names = rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: "));
         Ok(names.map(|name| name.trim().to_owned()).collect())
     };
-    let now = alerts(&Path::new(env!("CARGO_MANIFEST_DIR")).join(".."))?;
-    let sources = released_sources!("every_released_alert_keeps_its_name", Release::LATEST, &[RULES]);
+    let now = alerts(&repository(""))?;
+    let sources = released_sources!(Release::Latest, &[RULES]);
     let before = alerts(sources.path())?;
     assert!(before.len() > 20, "the release has only {} alerts", before.len());
     assert_eq!(missing(&before, &now), Vec::<String>::new(), "these alerts are gone");

@@ -4,15 +4,6 @@
 //! Each program and commit describes its own interface, so the versions are compared without a hand-kept
 //! list.
 
-/// Skips a test that calls [`extract`] on a machine that cannot unpack the archives.
-macro_rules! skip_without_xz {
-    () => {
-        if let Err(reason) = sorcha_e2e::needs::program("xz") {
-            sorcha_e2e::skip!("stores of the releases", reason);
-        }
-    };
-}
-
 mod doubtful;
 mod format_7;
 mod grpc;
@@ -26,7 +17,6 @@ mod store;
 mod stored_by_0_3_0;
 
 use serde_json::Value;
-use sorcha_e2e::released::{extract, released};
 
 /// Today's objects may have further fields.
 fn assert_includes(found: &Value, wanted: &Value, path: &str) {

@@ -1,20 +1,18 @@
 //! Released and current programs together: as peers of one network, and as CLI and peer.
 
 use std::path::Path;
-use std::time::Duration;
 
 use serde_json::Value;
+use sorcha_e2e::client::SOON;
 use sorcha_e2e::network::Network;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::programs::{ProgramOutput, command, command_of, directory, run, run_confirmed};
 use sorcha_e2e::released::Release;
 use sorcha_e2e::{released_programs, wait};
 
-const SOON: Duration = Duration::from_secs(60);
-
 #[test]
 fn a_released_peer_and_todays_exchange_everything() -> anyhow::Result<()> {
-    let released = released_programs!("a_released_peer_and_todays_exchange_everything");
+    let released = released_programs!();
     let today = Solo::prepare("today")?;
     let old = today.beside("released")?.by(&released.peer);
     old.configure(&format!("bootstrap: {{addresses: ['{}']}}\n", today.peer_address()))?;
@@ -43,7 +41,7 @@ fn a_released_peer_and_todays_exchange_everything() -> anyhow::Result<()> {
 
 #[test]
 fn a_released_command_asks_todays_peer_and_the_other_way_round() -> anyhow::Result<()> {
-    let released = released_programs!("a_released_command_asks_todays_peer_and_the_other_way_round");
+    let released = released_programs!();
     let today = directory().join("sorcha-peer");
     for (commands, peer) in [(&released.peer, &today), (&today, &released.peer)] {
         let solo = Solo::prepare("asked")?.by(peer);
@@ -67,7 +65,7 @@ fn a_released_command_asks_todays_peer_and_the_other_way_round() -> anyhow::Resu
 
 #[test]
 fn todays_commands_refuse_a_peer_that_is_older_than_the_latest_release() -> anyhow::Result<()> {
-    let older = released_programs!("todays_commands_refuse_an_older_peer", Release::Fourth);
+    let older = released_programs!(Release::Refused);
     let peer = Solo::prepare("older")?.wholly_by(&older.peer);
     let _running = peer.start()?;
     let ask = |args: &[&str]| run(command("sorcha-peer").args(["--api", &peer.api()]).args(args));
@@ -85,8 +83,7 @@ fn todays_commands_refuse_a_peer_that_is_older_than_the_latest_release() -> anyh
 
 #[test]
 fn a_peer_that_is_older_than_the_latest_release_gets_no_link_until_it_is_upgraded() -> anyhow::Result<()> {
-    const TEST: &str = "an_older_peer_gets_no_link";
-    let [older, latest] = [released_programs!(TEST, Release::Fourth), released_programs!(TEST)];
+    let [older, latest] = [released_programs!(Release::Refused), released_programs!()];
     let today = Solo::prepare("today")?;
     let shop = today.beside("shop-3")?.wholly_by(&older.peer);
     shop.configure(&format!("bootstrap: {{addresses: ['{}']}}\n", today.peer_address()))?;
@@ -111,7 +108,7 @@ fn a_peer_that_is_older_than_the_latest_release_gets_no_link_until_it_is_upgrade
 
 #[test]
 fn a_released_peer_reads_the_configuration_that_todays_operator_writes() -> anyhow::Result<()> {
-    let released = released_programs!("a_released_peer_reads_the_configuration_that_todays_operator_writes");
+    let released = released_programs!();
     let network = Network::start("configured", 2)?;
     for peer in network.endpoints()? {
         let file = configuration(&peer.directory)?;

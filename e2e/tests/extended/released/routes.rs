@@ -14,7 +14,7 @@ use crate::released::missing;
 
 #[test]
 fn every_released_route_parameter_and_answer_is_still_there() -> anyhow::Result<()> {
-    let released = released_programs!("every_released_route_parameter_and_answer_is_still_there");
+    let released = released_programs!();
     let before = described(&released.peer)?;
     let now = described(&directory().join("sorcha-peer"))?;
     assert!(
@@ -82,7 +82,7 @@ fn resolved(document: &Value, schema: &Value, depth: usize) -> Value {
 
 #[test]
 fn a_released_refusal_stays_a_refusal_of_the_same_kind() -> anyhow::Result<()> {
-    let released = released_programs!("a_released_refusal_stays_a_refusal_of_the_same_kind");
+    let released = released_programs!();
     let asked = |program: &Path| -> anyhow::Result<BTreeSet<(String, u16)>> {
         let solo = Solo::prepare("asked")?.by(program);
         let running = solo.start()?;

@@ -7,7 +7,8 @@ use serde_json::Value;
 use sorcha_e2e::network::Network;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::programs::directory;
-use sorcha_e2e::{released_programs, wait};
+use sorcha_e2e::released::{extract, released};
+use sorcha_e2e::{needs, released_programs, require, wait};
 
 const SOON: Duration = Duration::from_secs(30);
 
@@ -17,15 +18,15 @@ const MANIFEST: &str = "apiVersion: sorcha.org/v1alpha1\nkind: SorchaPeerNetwork
 
 #[test]
 fn a_released_store_opens_with_everything_that_was_in_it() -> anyhow::Result<()> {
-    skip_without_xz!();
+    require!(needs::program("xz"));
     let directory = tempfile::Builder::new().prefix("sorcha-released-").tempdir()?;
     std::fs::write(directory.path().join("network.yaml"), MANIFEST)?;
     let state = directory.path().join("state");
     std::fs::create_dir(&state)?;
-    crate::released::extract("780105f/network-of-two.tar.xz", &state)?;
+    extract("780105f/network-of-two.tar.xz", &state)?;
     let network = Network::start_in(directory)?;
 
-    let held = std::fs::read_to_string(crate::released::released("780105f/held-by-peers-0.jsonl"))?;
+    let held = std::fs::read_to_string(released("780105f/held-by-peers-0.jsonl"))?;
     let held: Vec<Value> = held.lines().map(serde_json::from_str).collect::<Result<_, _>>()?;
     let tail = |arguments: &[&str]| -> anyhow::Result<Vec<Value>> {
         let text = network
@@ -65,7 +66,7 @@ fn a_released_store_opens_with_everything_that_was_in_it() -> anyhow::Result<()>
 
 #[test]
 fn going_back_to_the_latest_release_takes_only_the_program() -> anyhow::Result<()> {
-    let released = released_programs!("going_back_to_the_latest_release_takes_only_the_program");
+    let released = released_programs!();
     let mut peer = Solo::prepare("returns")?;
     let running = peer.start()?;
     peer.cli(&["register", "create", "orders", "--members", &peer.uri()])?.ok()?;

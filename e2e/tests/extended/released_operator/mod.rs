@@ -153,8 +153,7 @@ fn compare(manifest: &Value, old: Objects, mut new: Objects) -> anyhow::Result<(
 
 #[test]
 fn a_manifest_that_a_release_rendered_gives_the_same_objects_and_keeps_the_pods() -> anyhow::Result<()> {
-    let released =
-        released_programs!("a_manifest_that_a_release_rendered_gives_the_same_objects_and_keeps_the_pods");
+    let released = released_programs!();
     // Returns whether the release accepts the manifest.
     let check = |manifest: &Value| -> anyhow::Result<bool> {
         let old = render(&released.operator, manifest)?;

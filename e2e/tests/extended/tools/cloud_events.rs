@@ -8,7 +8,7 @@ use std::time::Duration;
 use sorcha_e2e::client::{await_answer, submit, text};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::worker::Worker;
-use sorcha_e2e::{needs, ports, programs, skip};
+use sorcha_e2e::{needs, ports, programs, require};
 
 const SDK_VERSION: &str = "2.2.0";
 /// For an installation on a busy machine.
@@ -24,11 +24,8 @@ const SCRIPT: &str = r#"python="$VENV/bin/python"
 
 #[test]
 fn the_cloudevents_sdk_sends_to_a_peer_and_receives_from_consume() -> anyhow::Result<()> {
-    if let Err(reason) = needs::program("python3") {
-        skip!("the_cloudevents_sdk_sends_to_a_peer_and_receives_from_consume", reason);
-    }
-    let peer = Solo::prepare("office")?;
-    let _running = peer.start()?;
+    require!(needs::program("python3"));
+    let peer = Solo::launch("office")?;
     let first_id = submit(&peer, "orders", b"plain")?;
     let port = ports::free_port(Ipv4Addr::LOCALHOST)?;
     let mut consume = programs::command("sorcha-peer");

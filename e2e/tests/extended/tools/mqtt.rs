@@ -9,14 +9,14 @@ use std::sync::atomic::Ordering;
 
 use anyhow::{Context as _, ensure};
 use sorcha_e2e::client::{SOON, await_count, get};
+use sorcha_e2e::files::read_source;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::process::Process;
 use sorcha_e2e::worker::Worker;
-use sorcha_e2e::{apiserver, cluster, needs, peers, ports, programs, skip, wait};
+use sorcha_e2e::{apiserver, needs, peers, ports, programs, require, wait};
 
 use crate::bridge::line::{Forwarder, Line};
 
-const TEST: &str = "every_mqtt_message_reaches_the_other_site_although_the_line_is_cut";
 const TOPIC: &str = "sensors/Kühlraum 1/temperature";
 /// Where Debian puts the broker, which is not on every user's PATH.
 const MOSQUITTO: &str = "/usr/sbin/mosquitto";
@@ -61,7 +61,7 @@ impl Broker {
 
 /// The manual, with the addresses of one site in place of its examples.
 fn read_manual(peer: &Solo, broker: &Broker, bento_port: u16) -> anyhow::Result<String> {
-    Ok(std::fs::read_to_string(cluster::clone("docs/guides/tools.md"))?
+    Ok(read_source("docs/guides/tools.md")?
         .replace("127.0.0.1:7451", &peer.api())
         .replace("127.0.0.1:1883", &format!("127.0.0.1:{}", broker.port))
         .replace("127.0.0.1:4196", &format!("127.0.0.1:{bento_port}")))
@@ -97,10 +97,7 @@ fn start_peers(sites: [&Solo; 2], lines: &[Arc<Line>]) -> anyhow::Result<(Vec<Fo
 
 #[test]
 fn every_mqtt_message_reaches_the_other_site_although_the_line_is_cut() -> anyhow::Result<()> {
-    let bento = match find_programs() {
-        Ok(bento) => bento,
-        Err(reason) => skip!(TEST, reason),
-    };
+    let bento = require!(find_programs());
     let shop = Solo::prepare("shop")?;
     let office = shop.beside("office")?;
     let lines: [Arc<Line>; 2] = Default::default();

@@ -49,7 +49,6 @@ const BUILT_RELEASES: &str = "current";
 const MANUAL_ALTERNATIVE: &str =
     "set KUBEBUILDER_ASSETS to a directory that holds etcd, kube-apiserver and kubectl.";
 
-/// Builds what is missing.
 pub(crate) fn run(args: &Args) -> Result<()> {
     let started = Instant::now();
     let directory =
@@ -90,7 +89,6 @@ fn write_built_releases(directory: &Path) -> Result<()> {
 /// Release of Kubernetes that a node runs.
 pub(crate) const NODE_VERSION: &str = NEWEST.version;
 
-/// What a node needs.
 fn node_sets() -> Vec<&'static Set> {
     NODE_EXTRAS.iter().chain([&NEWEST, &HELM_3]).collect()
 }

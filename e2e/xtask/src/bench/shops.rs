@@ -16,7 +16,6 @@ pub(super) struct ShopOptions {
     pairs: Option<u32>,
 }
 
-/// Runs the selected scenarios.
 pub(super) fn run(workspace: &Workspace, all_limits: &[Limit], args: &Args) -> Result<()> {
     let ShopOptions { scenarios, pairs } = &args.shops;
     let mut command = limits::peers(workspace, args.given_peer()?, &["shops"])?;

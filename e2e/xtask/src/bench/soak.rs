@@ -13,7 +13,6 @@ use serde_json::{Value, json};
 use super::{Args, Output, SIMULATOR, build_release};
 use crate::shell::{Workspace, output_unless_failed, print_line};
 
-/// Default of `--seeds`.
 const SEEDS: u64 = 300;
 /// An injected fault must be caught within so many seeds.
 const INJECTED_SEEDS_MAX: u64 = 20;

@@ -68,7 +68,6 @@ fn remove_matching(is_match: impl Fn(&str) -> bool) -> Result<()> {
     Ok(())
 }
 
-/// Removes a cgroup, its children first.
 fn remove_tree(directory: &Path) -> Result<()> {
     for entry in std::fs::read_dir(directory)? {
         let path = entry?.path();

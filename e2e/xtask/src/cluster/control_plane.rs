@@ -60,7 +60,6 @@ pub(super) fn commands(layout: &Layout) -> Vec<Command> {
     vec![etcd, api_server, controllers, scheduler, dns, volumes]
 }
 
-/// Writes the programs' configuration files.
 pub(super) fn write_files(layout: &Layout) -> Result<()> {
     Ok(std::fs::write(layout.path("Corefile"), corefile(layout))?)
 }

@@ -67,7 +67,6 @@ fn read_pem(layout: &Layout, file: &str) -> Result<String> {
     std::fs::read_to_string(&path).with_context(|| format!("{} cannot be read", path.display()))
 }
 
-/// Writes a certificate and its key.
 fn issue(layout: &Layout, name: &str, mut params: CertificateParams) -> Result<()> {
     let root_key = KeyPair::from_pem(&read_pem(layout, "ca.key")?)?;
     let issuer = Issuer::from_ca_cert_pem(&read_pem(layout, "ca.crt")?, root_key)?;

@@ -15,7 +15,6 @@ pub(super) const DNS_SERVICE: &str = "10.96.0.10";
 /// benchmarks (RFC 2544, C.2.2), which no other network uses.
 pub(super) const HOST_ADDRESS: &str = "198.18.53.1";
 pub(super) const API_FROM_HOST: &str = "198.18.53.2";
-/// Port of the API server.
 pub(super) const API_PORT: u16 = 6443;
 /// The bridge that connects the nodes in the control plane's network namespace, and the pods in a node's.
 pub(super) const BRIDGE: &str = "cni0";
@@ -107,7 +106,6 @@ impl Layout {
         self.disk(node).join(name).to_string_lossy().into_owned()
     }
 
-    /// The socket of a node's containerd.
     pub(super) fn containerd(&self, node: Node) -> String {
         self.on_disk(node, "containerd.sock")
     }

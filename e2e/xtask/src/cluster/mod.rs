@@ -82,7 +82,6 @@ enum Verb {
     Volumes,
 }
 
-/// Runs the subcommand.
 pub(crate) fn run(args: &Args) -> Result<()> {
     let layout = Layout { root: std::path::absolute(&args.state)? };
     match &args.verb {

@@ -38,7 +38,6 @@ pub(super) enum Verb {
     Destroy { node: Node },
 }
 
-/// Runs the subcommand.
 pub(super) fn run(layout: &Layout, verb: &Verb) -> Result<()> {
     let is_up = Sandbox::of_control_plane(layout).running_pid().is_some();
     ensure!(is_up, "no cluster runs here: `cargo xtask cluster up` starts one");

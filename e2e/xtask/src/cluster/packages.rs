@@ -20,7 +20,6 @@ const NEEDED: [(&str, &str); 7] = [
     ("/usr/lib/cni/bridge", "containernetworking-plugins"),
 ];
 
-/// Packages that are not there.
 fn missing() -> Vec<&'static str> {
     debian::missing(&NEEDED)
 }

@@ -40,7 +40,6 @@ fn write(file: &Path, findings: &str, rest: &str) -> Result<()> {
         .with_context(|| format!("{} cannot be written", file.display()))
 }
 
-/// Adds a finding, minimised first.
 pub(super) fn add_finding(workspace: &Workspace, target: &Target, finding: &Path) -> Result<()> {
     let input = target.minimize(finding)?;
     let kind = finding.file_name().and_then(|name| name.to_str()?.split('-').next()).unwrap_or("crash");

@@ -42,7 +42,6 @@ pub(crate) fn write_tar_at(entries: &[Entry<'_>], unix_seconds: u64) -> Result<V
     Ok(archive.into_inner()?)
 }
 
-/// SHA-256, hex.
 pub(crate) fn digest(bytes: &[u8]) -> String {
     hex::encode(Sha256::digest(bytes))
 }

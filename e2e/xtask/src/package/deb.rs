@@ -51,7 +51,6 @@ pub(super) struct Build<'a> {
 }
 
 impl Package<'_> {
-    /// The content of the `.deb` file.
     pub(super) fn to_bytes(&self, build: &Build<'_>) -> Result<Vec<u8>> {
         let documents = self.documents(build)?;
         let files: Vec<&File> = self.files.iter().chain(&documents).collect();

@@ -74,7 +74,6 @@ pub(crate) struct Args {
     maintainer: String,
 }
 
-/// Builds and writes all packages.
 pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     ensure!(
         !args.pgo || args.target == Platform::of_this_machine(),

@@ -9,7 +9,6 @@ use serde_json::Value;
 
 use crate::shell::{Workspace, output, run};
 
-/// The crate of the end-to-end tests.
 const E2E: &str = "sorcha-e2e";
 /// The only program of that crate that the basic run builds.
 const BASIC_E2E_PROGRAM: &str = "basic";

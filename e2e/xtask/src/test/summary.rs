@@ -47,7 +47,6 @@ impl Summary {
         Self { is_basic, ..Self::default() }
     }
 
-    /// Adds a program that has ended.
     pub(super) fn add(&mut self, run: &Run) {
         let mut total = Count::default();
         let mut results = 0;
@@ -94,17 +93,14 @@ impl Summary {
         });
     }
 
-    /// Whether a test was skipped.
     pub(super) fn has_skips(&self) -> bool {
         !self.skips.is_empty()
     }
 
-    /// The processor time of all suites.
     pub(super) fn processor_time(&self) -> Duration {
         self.suites.iter().map(|suite| suite.processor_time).sum()
     }
 
-    /// How many failed.
     pub(super) fn failed(&self) -> u64 {
         self.suites.iter().map(|suite| suite.count.failed).sum()
     }

@@ -29,7 +29,6 @@ const STATEMENTS: [&str; 10] =
 const DOCUMENTED_KINDS: [&str; 8] =
     ["fn ", "async ", "struct ", "enum ", "trait ", "type ", "const ", "static "];
 
-/// Every violation in a file.
 pub(super) fn check(source: &Source) -> Vec<String> {
     let mut violations = Vec::new();
     let mut add = |line: usize, message: &str| violations.push(format!("{}:{line}: {message}", source.path));

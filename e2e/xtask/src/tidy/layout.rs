@@ -6,7 +6,6 @@ use super::source::Source;
 /// `max_width` in rustfmt.toml.
 const COLUMNS_MAX: usize = 110;
 
-/// Every violation in a file.
 pub(super) fn check(source: &Source) -> Vec<String> {
     let path = &source.path;
     let wide = find_wide_comments(source)

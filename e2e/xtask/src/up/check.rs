@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use rustix::process::Signal;
 
-use super::http;
 use super::network::{Network, Peer};
 use crate::processes;
 use crate::shell::{print_error, print_line};
@@ -73,8 +72,8 @@ fn time_spread(network: &Network, peers: &[Peer]) -> Result<Vec<Duration>> {
     let mut times = Vec::with_capacity(TIMED);
     for number in 0..TIMED {
         let started = Instant::now();
-        let origin = &peers[number % peers.len()].api;
-        let answer = http::ask(origin, "POST /v1/transactions", &format!("timed {number}"))?;
+        let origin = &peers[number % peers.len()];
+        let answer = origin.call("POST", "/v1/transactions", &format!("timed {number}"))?;
         let id = answer["id"].as_str().context("the answer to a submission has no id")?;
         wait_until_held(network, peers, id)?;
         times.push(started.elapsed());

@@ -2,7 +2,6 @@
 //! `sorcha-operator local`, which starts the peers as processes.
 
 mod check;
-mod http;
 mod network;
 
 use std::os::unix::process::CommandExt as _;

@@ -11,8 +11,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail, ensure};
 use rustix::process::Signal;
 use serde_json::Value;
+use ureq::Agent;
+use ureq::http::Request;
 
-use super::{OPERATOR, PEER, http, operator_command};
+use super::{OPERATOR, PEER, operator_command};
 use crate::processes;
 use crate::shell::{output, retry};
 
@@ -21,6 +23,9 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// The operator's deadline for stopping its peers is 10 s each, all at once.
 const STOP_MAX: Duration = Duration::from_secs(30);
+
+/// Timeout for a request to a peer.
+const ANSWER_MAX: Duration = Duration::from_secs(5);
 
 /// The polling interval, and so the precision of all measured times.
 const LOOK_EVERY: Duration = Duration::from_millis(2);
@@ -36,12 +41,22 @@ pub(super) struct Peer {
 
 impl Peer {
     pub(super) fn status(&self) -> Result<Value> {
-        http::ask(&self.api, "GET /v1/status", "")
+        self.call("GET", "/v1/status", "")
     }
 
-    /// Whether it holds a transaction.
     pub(super) fn holds(&self, id: &str) -> bool {
-        http::ask(&self.api, &format!("GET /v1/transactions/{id}"), "").is_ok()
+        self.call("GET", &format!("/v1/transactions/{id}"), "").is_ok()
+    }
+
+    /// The JSON that the peer's REST API answers, or an error with its status code.
+    pub(super) fn call(&self, method: &str, path: &str, body: &str) -> Result<Value> {
+        let request = Request::builder().method(method).uri(format!("http://{}{path}", self.api));
+        let request = request.header("content-type", "application/octet-stream").body(body)?;
+        let settings = Agent::config_builder().proxy(None).http_status_as_error(false);
+        let mut response = settings.timeout_global(Some(ANSWER_MAX)).build().new_agent().run(request)?;
+        let text = response.body_mut().read_to_string()?;
+        ensure!(response.status().is_success(), "HTTP {}: {}", response.status().as_u16(), text.trim());
+        serde_json::from_str(&text).context("the answer is no JSON")
     }
 }
 
@@ -57,7 +72,6 @@ pub(super) struct Network {
 }
 
 impl Network {
-    /// Starts the operator over a manifest.
     pub(super) fn start(programs: &Path, manifest: &Path, state: &Path, errors: &Path) -> Result<Self> {
         let started = Instant::now();
         let mut command = operator_command(programs, manifest, state);

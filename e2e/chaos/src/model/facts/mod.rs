@@ -221,7 +221,6 @@ impl<'a> Facts<'a> {
         self.consumers.entry(name).or_default()
     }
 
-    /// The peers of a firm's network.
     pub(super) fn network(&self, firm: &str) -> impl Iterator<Item = &PeerFacts<'a>> {
         self.peers.values().filter(move |peer| peer.firm == firm)
     }

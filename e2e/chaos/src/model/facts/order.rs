@@ -24,7 +24,6 @@ impl<'a> Order<'a> {
         }
     }
 
-    /// Whether the submission succeeded.
     pub(crate) fn is_acknowledged(&self) -> bool {
         matches!(self.submission.outcome, Outcome::Acknowledged { .. })
     }

@@ -8,12 +8,10 @@ pub(crate) struct Period {
 }
 
 impl Period {
-    /// The period between two moments.
     pub(crate) fn new(from_ms: u64, to_ms: u64) -> Self {
         Self { from_ms, to_ms }
     }
 
-    /// A single moment.
     pub(crate) fn at(at_ms: u64) -> Self {
         Self::new(at_ms, at_ms)
     }
@@ -23,7 +21,6 @@ impl Period {
         Self::new(self.from_ms.saturating_sub(lead_ms), self.to_ms)
     }
 
-    /// The length of the period.
     pub(crate) fn length_ms(self) -> u64 {
         self.to_ms.saturating_sub(self.from_ms)
     }

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde_json::Value;
+use sorcha_e2e::client::{items, text};
 
 use super::steps::{Defect, HOME, SITES};
 use crate::bridge::installation::Installation;
-use crate::bridge::installation::docket::{items, text};
 
 /// How often the guide says that a home gives a transaction to a validator that forgets it.
 const SENDS: usize = 3;
@@ -75,7 +75,6 @@ pub(super) fn list_transactions(installation: &Installation, id: &str, height: u
     listed.unwrap_or_default()
 }
 
-/// A submission in a register's status.
 pub(super) fn find_listed<'a>(status: &'a Value, transaction: &str) -> Option<&'a Value> {
     items(&status["submissions"]).iter().find(|listed| listed["transactionId"] == transaction)
 }

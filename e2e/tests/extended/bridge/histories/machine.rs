@@ -2,9 +2,8 @@
 //! disk.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
-use sorcha_e2e::programs;
+use sorcha_e2e::files::copy_directory;
 
 use super::steps::{Age, PeerDisk};
 use crate::bridge::installation::Installation;
@@ -82,5 +81,5 @@ fn replace_directory(target: &Path, source: &Path) -> anyhow::Result<()> {
     if target.exists() {
         std::fs::remove_dir_all(target)?;
     }
-    programs::run(Command::new("cp").arg("-a").args([source, target]))?.ok().map(drop)
+    copy_directory(source, target)
 }

@@ -165,13 +165,12 @@ fn write_report(sites: &[Site; SITES], id: &str, title: &str, summary: &str) -> 
 /// Plays the seeds of a run, and returns their number and the failures. A network in which a history has
 /// failed is not used again.
 fn play_seeds(
-    test: &str,
     play: impl Fn(&mut [Site; SITES], u64) -> anyhow::Result<()> + Sync,
 ) -> anyhow::Result<(u64, Vec<String>)> {
     let first = variable("SORCHA_FIRST_SEED")?.unwrap_or(u64::from_str_radix(&unique()[..8], 16)?);
     let count = variable("SORCHA_HISTORIES")?.unwrap_or(HISTORIES_DEFAULT);
     let at_once = variable("SORCHA_HISTORIES_AT_ONCE")?.unwrap_or(AT_ONCE_DEFAULT).max(1);
-    figure(test, &format!("SORCHA_FIRST_SEED={first} SORCHA_HISTORIES={count}"))?;
+    figure(&format!("SORCHA_FIRST_SEED={first} SORCHA_HISTORIES={count}"))?;
     let seeds = Mutex::new(first..first + count);
     let failures = Mutex::new(Vec::<String>::new());
     let work = || -> anyhow::Result<()> {
@@ -197,10 +196,9 @@ fn play_seeds(
 
 #[test]
 fn seeded_second_writers_are_shown_and_the_advice_loses_no_submission() -> anyhow::Result<()> {
-    const TEST: &str = "seeded_second_writers_are_shown_and_the_advice_loses_no_submission";
     skip_without_redis!();
     let began = Instant::now();
-    let (count, failures) = play_seeds(TEST, |sites, seed| {
+    let (count, failures) = play_seeds(|sites, seed| {
         let mut player = WritersPlayer::new(sites, sharing_of(seed));
         let Err(error) = player.play(&writer_steps::generate(seed)) else { return Ok(()) };
         let WritersPlayer { id, administrator, .. } = player;
@@ -210,18 +208,17 @@ fn seeded_second_writers_are_shown_and_the_advice_loses_no_submission() -> anyho
             write_report(sites, &id, &format!("writers-{seed}"), &summary)?.display()
         )
     })?;
-    figure(TEST, &format!("{count} histories in {:.0?}", began.elapsed()))?;
+    figure(&format!("{count} histories in {:.0?}", began.elapsed()))?;
     ensure!(failures.is_empty(), "{} of {count} histories fail:\n{}", failures.len(), failures.join("\n"));
     Ok(())
 }
 
 #[test]
 fn seeded_histories_lose_nothing_double_nothing_and_say_what_is_true() -> anyhow::Result<()> {
-    const TEST: &str = "seeded_histories_lose_nothing_double_nothing_and_say_what_is_true";
     skip_without_redis!();
     let began = Instant::now();
     let totals = Mutex::<Totals>::default();
-    let (count, failures) = play_seeds(TEST, |sites, seed| play_seed(sites, seed, &totals))?;
+    let (count, failures) = play_seeds(|sites, seed| play_seed(sites, seed, &totals))?;
     let Totals { sealed, refused_malformed, refused_valid, longest_stale } = &*lock(&totals);
     let text = format!(
         "{count} histories in {:.0?}: {sealed} submissions sealed once, {refused_malformed} malformed and {} valid ones refused; a copy \
@@ -229,7 +226,7 @@ fn seeded_histories_lose_nothing_double_nothing_and_say_what_is_true() -> anyhow
         began.elapsed(),
         refused_valid.len()
     );
-    [&text].into_iter().chain(refused_valid).try_for_each(|line| figure(TEST, line))?;
+    [&text].into_iter().chain(refused_valid).try_for_each(|line| figure(line))?;
     ensure!(failures.is_empty(), "{} of {count} histories fail:\n{}", failures.len(), failures.join("\n"));
     Ok(())
 }
@@ -237,10 +234,10 @@ fn seeded_histories_lose_nothing_double_nothing_and_say_what_is_true() -> anyhow
 #[test]
 fn the_checker_finds_the_faults_of_the_released_bridge_and_a_doubled_transaction() -> anyhow::Result<()> {
     skip_without_redis!();
-    let released = released_programs!("the_checker_finds_the_faults_of_the_released_bridge", Release::Second);
+    let released = released_programs!(Release::Imported);
     let mut sites = site::prepare(["home", "first", "second"])?;
     for site in &mut sites {
-        crate::bridge::released::use_released_bridge(site, released)?;
+        crate::bridge::released::use_released_bridge(site, released);
         site.bridge.set("REGISTERS", format!("{REGISTER}=home"));
     }
     site::launch(&mut sites)?;

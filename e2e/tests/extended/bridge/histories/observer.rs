@@ -4,11 +4,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use serde_json::Value;
+use sorcha_e2e::client::items;
 use sorcha_stopwatch::Stopwatch;
 
 use super::steps::{HOME, SITES};
 use crate::bridge::installation::Installation;
-use crate::bridge::installation::docket::items;
 use crate::bridge::program::ask_with_secret;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);

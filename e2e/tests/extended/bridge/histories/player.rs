@@ -9,6 +9,7 @@ use anyhow::{Context as _, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::{Value, json};
+use sorcha_e2e::client::{items, text};
 use sorcha_e2e::wait;
 use sorcha_stopwatch::Stopwatch;
 
@@ -17,7 +18,7 @@ use super::machine::Machine;
 use super::steps::{Age, Defect, Fault, HOME, PeerDisk, SITES, Side, Step};
 use crate::bridge::SOON;
 use crate::bridge::installation::blueprint::{blueprint, publication};
-use crate::bridge::installation::docket::{items, text, unique};
+use crate::bridge::installation::docket::unique;
 use crate::bridge::installation::submission::{self, BLUEPRINT, changed, valid};
 use crate::bridge::installation::{Installation, validator::Validator};
 use crate::bridge::site::{Sharing, Site};

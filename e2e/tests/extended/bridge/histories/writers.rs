@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
+use sorcha_e2e::client::{items, text};
 use sorcha_e2e::{peers, wait};
 use sorcha_stopwatch::Stopwatch;
 
@@ -18,7 +19,7 @@ use super::steps::{HOME, SITES};
 use super::writer_steps::WriterStep;
 use crate::bridge::SOON;
 use crate::bridge::advice::{Administrator, find_command, looks_healthy};
-use crate::bridge::installation::docket::{items, text, unique};
+use crate::bridge::installation::docket::unique;
 use crate::bridge::installation::submission::{self, valid};
 use crate::bridge::site::{Sharing, Site};
 

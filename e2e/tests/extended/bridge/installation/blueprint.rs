@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use serde_json::{Value, json};
+use sorcha_e2e::client::text;
 use sorcha_e2e::wait;
 
-use super::docket::{sha256, text, unique};
+use super::docket::{sha256, unique};
 use super::redis::{RedisClient, blueprint_key};
 use super::server::{self, lock};
 use super::store::Store;
@@ -34,7 +35,6 @@ pub(crate) struct Instance {
     pub(crate) previous: String,
 }
 
-/// A blueprint with a new id.
 pub(crate) fn blueprint(title: &str) -> Value {
     json!({ "id": unique(), "title": title, "version": 1, "actions": [{ "id": 0 }, { "id": 1 }] })
 }

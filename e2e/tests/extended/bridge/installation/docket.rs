@@ -3,6 +3,7 @@
 use ring::rand::{SecureRandom as _, SystemRandom};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
+use sorcha_e2e::client::text;
 
 pub(crate) fn sha256(text: &str) -> String {
     hex::encode(Sha256::digest(text))
@@ -26,16 +27,6 @@ pub(super) fn cut_to_milliseconds(time: &Value) -> Value {
 
 pub(crate) fn milliseconds(time: &Value) -> i64 {
     text(time).parse().map_or(0, jiff::Timestamp::as_millisecond)
-}
-
-/// The text of a JSON string; empty for any other value.
-pub(crate) fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
-}
-
-/// The items of a JSON array; none for any other value.
-pub(crate) fn items(value: &Value) -> &[Value] {
-    value.as_array().map_or_default(Vec::as_slice)
 }
 
 /// The body of the request that writes a docket.

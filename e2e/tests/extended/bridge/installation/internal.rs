@@ -10,8 +10,9 @@ use axum::routing::{get, post};
 use axum::{Extension, Json, Router};
 use http::StatusCode;
 use serde_json::{Value, json};
+use sorcha_e2e::client::text;
 
-use super::docket::{milliseconds, now, text};
+use super::docket::{milliseconds, now};
 use super::server::{lock, send};
 use super::store::Store;
 use super::tenant::{Claims, Tokens};

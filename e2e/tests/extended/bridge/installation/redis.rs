@@ -3,10 +3,10 @@
 use std::fmt::Write as _;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
-use anyhow::Context as _;
+use sorcha_e2e::process::{Log, Process};
 use sorcha_e2e::{ports, wait};
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(20);
@@ -15,7 +15,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(20);
 macro_rules! skip_without_redis {
     () => {
         if !$crate::bridge::installation::redis::is_installed() {
-            sorcha_e2e::skip!(module_path!(), "Redis is not installed (`apt-get install redis-server`)");
+            sorcha_e2e::skip!("Redis is not installed (`apt-get install redis-server`)");
         }
     };
 }
@@ -30,8 +30,8 @@ pub(crate) struct Redis {
     port: u16,
     /// Further lines of its configuration file.
     settings: String,
+    process: Option<Process>,
     directory: tempfile::TempDir,
-    process: Option<Child>,
 }
 
 #[derive(Clone)]
@@ -57,25 +57,17 @@ impl Redis {
         std::fs::write(&file, format!("bind 127.0.0.1\nport {}\nsave \"\"\n{}\n", self.port, self.settings))?;
         let mut command = Command::new("redis-server");
         command.arg(file).args(self.settings.starts_with("sentinel").then_some("--sentinel"));
-        command.current_dir(self.directory.path()).stdin(Stdio::null()).stdout(Stdio::null());
-        self.process = Some(command.spawn().context("redis-server cannot be started")?);
+        command.current_dir(self.directory.path());
+        self.process = Some(Process::spawn(&mut command, &Log::Inherited)?);
         wait::until("Redis answers", ANSWER_WITHIN, || self.client().run(&["PING"]).ok()).map(drop)
     }
 
     pub(crate) fn stop(&mut self) {
-        if let Some(mut process) = self.process.take() {
-            drop((process.kill(), process.wait()));
-        }
+        self.process = None;
     }
 
     pub(crate) fn client(&self) -> RedisClient {
         RedisClient { address: format!("127.0.0.1:{}", self.port) }
-    }
-}
-
-impl Drop for Redis {
-    fn drop(&mut self) {
-        self.stop();
     }
 }
 

@@ -13,8 +13,9 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::{Method, StatusCode};
 use ring::signature::{ED25519, UnparsedPublicKey};
 use serde_json::{Value, json};
+use sorcha_e2e::client::{items, text};
 
-use super::docket::{items, now, sha256, text, unique};
+use super::docket::{now, sha256, unique};
 use super::internal;
 use super::server::{self, Server, lock, problem};
 use super::store::{Register, Store};

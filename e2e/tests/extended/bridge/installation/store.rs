@@ -6,8 +6,9 @@ use std::time::Instant;
 
 use http::StatusCode;
 use serde_json::{Value, json};
+use sorcha_e2e::client::{items, text};
 
-use super::docket::{cut_to_milliseconds, items, milliseconds, now, text};
+use super::docket::{cut_to_milliseconds, milliseconds, now};
 
 /// How a Register Service stores dockets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -25,7 +26,6 @@ pub(crate) struct Register {
     pub(crate) dockets: BTreeMap<u64, Value>,
     /// By id.
     pub(crate) transactions: HashMap<String, Value>,
-    /// When each docket was stored.
     pub(crate) stored_at: HashMap<u64, Instant>,
     /// Whether a write has lowered the height.
     pub(crate) has_fallen: bool,
@@ -43,7 +43,6 @@ pub(crate) struct Store {
     pub(crate) registers: BTreeMap<String, Register>,
     /// So many of the next dockets that come by HTTP are confirmed and not stored.
     pub(crate) dropped_writes: u32,
-    /// How many registers were deleted.
     pub(crate) deletions: u32,
 }
 

@@ -4,8 +4,9 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::{Value, json};
+use sorcha_e2e::client::text;
 
-use super::docket::{cut_to_milliseconds, now, sha256, text, unique};
+use super::docket::{cut_to_milliseconds, now, sha256, unique};
 
 pub(crate) const VALIDATE: &str = "/api/v1/transactions/validate";
 /// A blueprint that every stand-in validator knows from its start.

@@ -12,9 +12,10 @@ use axum::{Json, Router};
 use http::{HeaderMap, StatusCode};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
+use sorcha_e2e::client::{items, text};
 use sorcha_e2e::plain::Answer;
 
-use super::docket::{self, items, milliseconds, now, sha256, text, unique};
+use super::docket::{self, milliseconds, now, sha256, unique};
 use super::grpc;
 use super::redis::RedisClient;
 use super::server::{self, Server, lock, problem};

@@ -12,10 +12,11 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use sorcha_e2e::client::{SOON, get, items, request, text};
 use sorcha_e2e::peer::Solo;
+use sorcha_e2e::released::released;
 use sorcha_e2e::rest::Rest;
 use sorcha_e2e::{http_client, wait};
 
-use crate::released::{assert_includes, released};
+use crate::released::assert_includes;
 
 pub(super) fn read_expected() -> anyhow::Result<Value> {
     Ok(serde_json::from_slice(&std::fs::read(released("012bf8a/expected.json"))?)?)

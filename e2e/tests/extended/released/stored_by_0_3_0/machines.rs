@@ -6,13 +6,14 @@ use sorcha_e2e::client::{SOON, await_answer, await_register, get, items, request
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::bootstrap;
 use sorcha_e2e::programs::{self, ProgramOutput};
-use sorcha_e2e::{released_programs, wait};
+use sorcha_e2e::released::extract;
+use sorcha_e2e::{needs, released_programs, require, wait};
 
 use super::contents::{
     check_admin_log_and_mutes, check_cursors, check_registers, check_transactions, configure, hash_body,
     is_unexpired, read_expected, select,
 };
-use crate::released::{assert_includes, extract};
+use crate::released::assert_includes;
 
 const ORDERS: &str = "acme/orders";
 
@@ -66,7 +67,7 @@ fn await_confirmed(peer: &Solo, expected: &Value) -> anyhow::Result<()> {
 
 #[test]
 fn each_machine_opens_whole() -> anyhow::Result<()> {
-    skip_without_xz!();
+    require!(needs::program("xz"));
     let expected = &read_expected()?["machines"];
     for name in ["office", "berlin", "shop"] {
         let peer = unpack(name, &[])?;
@@ -86,14 +87,14 @@ fn each_machine_opens_whole() -> anyhow::Result<()> {
 
 #[test]
 fn the_pending_removal_ends_when_the_shop_returns() -> anyhow::Result<()> {
-    skip_without_xz!();
+    require!(needs::program("xz"));
     finish_removal(&unpack("office", &[])?)
 }
 
 #[test]
 fn the_pending_removal_ends_while_the_office_still_runs_the_release() -> anyhow::Result<()> {
-    skip_without_xz!();
-    let released = released_programs!("the_pending_removal_ends_while_the_office_still_runs_the_release");
+    require!(needs::program("xz"));
+    let released = released_programs!();
     finish_removal(&unpack("office", &[])?.by(&released.peer))
 }
 
@@ -135,7 +136,7 @@ fn finish_removal(office: &Solo) -> anyhow::Result<()> {
 
 #[test]
 fn the_backup_and_the_recovery_code_bring_the_network_back() -> anyhow::Result<()> {
-    skip_without_xz!();
+    require!(needs::program("xz"));
     let expected = &read_expected()?["machines"];
     let office = &unpack("office", &[])?;
     std::fs::remove_dir_all(office.state())?;

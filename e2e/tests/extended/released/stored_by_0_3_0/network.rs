@@ -7,14 +7,15 @@ use sha2::{Digest as _, Sha256};
 use sorcha_e2e::client::{SOON, get, items, text};
 use sorcha_e2e::network::Network;
 use sorcha_e2e::peer::Solo;
+use sorcha_e2e::released::{extract, released};
 use sorcha_e2e::rest::Rest;
-use sorcha_e2e::{plain, ports, programs, wait};
+use sorcha_e2e::{needs, plain, ports, programs, require, wait};
 
 use super::contents::{
     check_admin_log_and_mutes, check_cursors, check_registers, check_transactions, collect_field, configure,
     is_unexpired, look_up, read_expected, select,
 };
-use crate::released::{assert_includes, extract, released};
+use crate::released::assert_includes;
 
 const ARCHIVE: &str = "012bf8a/network-of-three.tar.xz";
 /// The peers that serve the port for applications.
@@ -55,7 +56,7 @@ fn unpack(name: &str) -> anyhow::Result<(Solo, Vec<Rest>)> {
 
 #[test]
 fn each_store_opens_whole() -> anyhow::Result<()> {
-    skip_without_xz!();
+    require!(needs::program("xz"));
     let expected = read_expected()?;
     let transactions = &expected["transactions"];
     let made_unix = expected["madeUnix"].as_i64().context("a time")?;
@@ -107,7 +108,7 @@ fn check_keys(peer: &Solo, port: Option<&Rest>, transactions: &Value, keys: &Val
 
 #[test]
 fn local_mode_continues_and_delivers_the_outbox() -> anyhow::Result<()> {
-    skip_without_xz!();
+    require!(needs::program("xz"));
     let expected = read_expected()?;
     let directory = tempfile::Builder::new().prefix("sorcha-released-").tempdir()?;
     std::fs::copy(released("012bf8a/net.yaml"), directory.path().join("network.yaml"))?;
@@ -132,7 +133,7 @@ fn local_mode_continues_and_delivers_the_outbox() -> anyhow::Result<()> {
 
 #[test]
 fn the_encrypted_and_the_plain_backup_are_restored_and_continued() -> anyhow::Result<()> {
-    skip_without_xz!();
+    require!(needs::program("xz"));
     let expected = read_expected()?;
     let transactions = &expected["transactions"];
     let wanted = &expected["backup"];
