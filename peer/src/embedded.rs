@@ -4,7 +4,6 @@ use sorcha_config::{Mode, Surroundings};
 use sorcha_peer_node::driver::Stop;
 use sorcha_peer_node::handle::NodeHandle;
 use tokio::sync::oneshot;
-use tokio_util::sync::CancellationToken;
 
 pub use crate::run::RunError;
 use crate::run::{ConfigFile, StopSignals, serve};
@@ -22,9 +21,9 @@ pub struct Embedded {
 pub async fn embed(config: &str) -> Result<Embedded, RunError> {
     let loaded = sorcha_config::load(config, &Surroundings::default(), Mode::Strict)
         .map_err(|problems| RunError::Configuration(problems.to_string()))?;
-    let (stop_sender, stop) = oneshot::channel();
+    let (stop_sender, signals) = StopSignals::new();
     let (node_sender, node) = oneshot::channel();
-    let signals = StopSignals { stop, stop_now: CancellationToken::new() };
+
     // Boxed because the future of a peer is large.
     let mut peer = Box::pin(serve(loaded.config, ConfigFile::default(), signals, |node, _| {
         drop(node_sender.send(node.clone()));

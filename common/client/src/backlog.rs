@@ -1,6 +1,7 @@
 //! The line of `status` about a backlog that the peer is sending.
 
 use sorcha_cli::escape;
+use sorcha_cli::text::count;
 use sorcha_proto::v1::OutgoingBacklog;
 
 /// Such as `sending 12,400 transactions to office at 118 kbit/s, about 4 minutes left`.
@@ -21,18 +22,6 @@ pub fn describe(backlog: &OutgoingBacklog) -> String {
         seconds => count((seconds + 1_800) / 3_600, "hour"),
     };
     format!("{sending}{rate}, about {left} left")
-}
-
-fn count(number: u64, noun: &str) -> String {
-    format!("{} {noun}{}", group_digits(number), if number == 1 { "" } else { "s" })
-}
-
-fn group_digits(number: u64) -> String {
-    if number < 1_000 {
-        number.to_string()
-    } else {
-        format!("{},{:03}", group_digits(number / 1_000), number % 1_000)
-    }
 }
 
 #[cfg(test)]

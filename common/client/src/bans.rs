@@ -38,11 +38,11 @@ pub struct BanArgs {
 
 /// `bans`.
 pub async fn list(connector: &impl PeerConnector, console: &mut Console<'_>) -> Result<(), Failure> {
-    show(connector, console, &of(connector).await?)
+    show(connector, console, &fetch_bans(connector).await?)
 }
 
 /// Returns the bans of one peer.
-pub async fn of(connector: &impl PeerConnector) -> Result<Bans, Failure> {
+pub async fn fetch_bans(connector: &impl PeerConnector) -> Result<Bans, Failure> {
     let client = connector.connect().await?;
     client.answer(client.node().list_bans(ListBansRequest {})).await
 }

@@ -1,7 +1,7 @@
 //! `bundle`: an archive for troubleshooting, with responses of the admin port. These contain no bodies of
 //! transactions, keys, tokens or passwords.
 
-use std::io::{ErrorKind, Write};
+use std::io::{ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -37,35 +37,17 @@ pub struct BundleArgs {
     pub file: Option<PathBuf>,
 }
 
-/// The destination of an archive.
-enum Target {
-    File(PathBuf, std::fs::File),
-    /// Standard output, written when the archive is complete, so that no reader gets a part of it.
-    Output(Vec<u8>),
-}
-
-impl Write for Target {
-    fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
-        match self {
-            Self::File(_, file) => file.write(bytes),
-            Self::Output(kept) => kept.write(bytes),
-        }
-    }
-
-    /// Neither the file nor the vector buffers writes.
-    fn flush(&mut self) -> std::io::Result<()> {
-        Ok(())
-    }
-}
-
-/// An archive that is being written.
+/// An archive that is collected in memory and written when it is complete, so that no reader gets a part of
+/// it.
 pub struct Archive {
     /// For messages.
     name: String,
+    /// `None` for standard output.
+    file: Option<(PathBuf, std::fs::File)>,
     folder: String,
     files: usize,
     at_unix_ms: u64,
-    tar: tar::Builder<GzEncoder<Target>>,
+    tar: tar::Builder<GzEncoder<Vec<u8>>>,
 }
 
 impl Archive {
@@ -75,8 +57,8 @@ impl Archive {
         let stamp: String = text::second(at_unix_ms).chars().filter(char::is_ascii_alphanumeric).collect();
         let folder = format!("sorcha-bundle-{stamp}");
         let path = args.file.clone().unwrap_or_else(|| format!("{folder}.tar.gz").into());
-        let (name, target) = if path.as_os_str() == "-" {
-            ("the archive".to_owned(), Target::Output(Vec::new()))
+        let (name, file) = if path.as_os_str() == "-" {
+            ("the archive".to_owned(), None)
         } else {
             let shown = path.display().to_string();
             let file = std::fs::File::create_new(&path).map_err(|error| {
@@ -85,10 +67,10 @@ impl Archive {
                     _ => format!("cannot create {shown}: {error}; choose another file name"),
                 })
             })?;
-            (shown, Target::File(path, file))
+            (shown, Some((path, file)))
         };
-        let tar = tar::Builder::new(GzEncoder::new(target, Compression::default()));
-        Ok(Self { name, folder, files: 0, at_unix_ms, tar })
+        let tar = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
+        Ok(Self { name, file, folder, files: 0, at_unix_ms, tar })
     }
 
     /// Adds a file; `name` may have folders.
@@ -105,7 +87,7 @@ impl Archive {
 
     /// Deletes the file.
     pub fn discard(self) {
-        if let Target::File(path, _) = self.tar.get_ref().get_ref() {
+        if let Some((path, _)) = self.file {
             // If this fails, an empty archive remains.
             let _ = std::fs::remove_file(path);
         }
@@ -113,18 +95,15 @@ impl Archive {
 
     /// Completes the archive and prints its path.
     pub fn end(self, console: &mut Console<'_>) -> Result<(), Failure> {
-        let Self { name, files, tar, .. } = self;
+        let Self { name, file, files, tar, .. } = self;
         let failed = |error| failed(&name, &error);
-        let target = tar.into_inner().and_then(GzEncoder::finish).map_err(failed)?;
-        let summary_out = match target {
-            Target::File(_, file) => {
-                file.sync_all().map_err(failed)?;
-                &mut console.out
-            }
-            Target::Output(archive) => {
-                sorcha_cli::body::print(console, &archive)?;
-                &mut console.err
-            }
+        let archive = tar.into_inner().and_then(GzEncoder::finish).map_err(failed)?;
+        let summary_out = if let Some((_, mut file)) = file {
+            file.write_all(&archive).and_then(|()| file.sync_all()).map_err(failed)?;
+            &mut console.out
+        } else {
+            sorcha_cli::body::print(console, &archive)?;
+            &mut console.err
         };
         Ok(writeln!(
             summary_out,

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
+use bytes::Bytes;
 use hyper_util::rt::TokioIo;
 use sorcha_proto::v1::backup_client::BackupClient;
 use sorcha_proto::v1::node_client::NodeClient;
@@ -42,6 +43,9 @@ pub trait PeerConnector {
 
 /// The default of `--timeout` for one request.
 pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
+
+/// Longest list of registers: 16 KiB for each private one that a peer may hold.
+pub const LIST_BYTES_MAX: usize = 256 << 20;
 
 /// The major and minor version of the oldest peer that commands work with: the latest release.
 const OLDEST_VERSION: (u32, u32) = (0, 4);
@@ -154,6 +158,17 @@ impl Client {
     /// The SPIFFE URI of the peer, which [`sorcha_text::peer_name`] needs.
     pub async fn own_uri(&self) -> Result<String, Failure> {
         Ok(self.status().await?.uri)
+    }
+
+    /// A transaction without its body. `id` may be a prefix.
+    pub(crate) async fn get_header(&self, id: Bytes) -> Result<v1::Transaction, Failure> {
+        self.answer(self.node().get_transaction(v1::GetTransactionRequest { id, header_only: true })).await
+    }
+
+    /// The private registers that the caller may know of.
+    pub async fn list_registers(&self) -> Result<Vec<v1::RegisterInfo>, Failure> {
+        let mut node = self.node().max_decoding_message_size(LIST_BYTES_MAX);
+        Ok(self.answer(node.list_registers(v1::ListRegistersRequest::default())).await?.registers)
     }
 
     /// Waits for a response up to the client's timeout, with a progress line on the terminal.

@@ -58,25 +58,16 @@ pub(crate) fn select_cursor(cursors: &[Cursor], name: &str, list_command: &str) 
 
 /// The registers and patterns to read in place of the cursor; none means all.
 pub(crate) fn select_filter(cursor: &Cursor) -> SubscribeOpen {
-    let has_patterns = (1..=FILTER_MAX).contains(&cursor.register_patterns.len());
-    if has_patterns && cursor.registers.len() <= FILTER_MAX {
-        SubscribeOpen {
-            registers: cursor.registers.clone(),
-            register_patterns: cursor.register_patterns.clone(),
-            ..SubscribeOpen::default()
-        }
-    } else {
-        SubscribeOpen { registers: select_registers(cursor), ..SubscribeOpen::default() }
+    let is_accepted = match cursor.register_patterns.len() {
+        0 => !cursor.all_registers,
+        patterns => patterns <= FILTER_MAX && cursor.registers.len() <= FILTER_MAX,
+    };
+    let mut filter = SubscribeOpen::default();
+    if is_accepted {
+        filter.registers.clone_from(&cursor.registers);
+        filter.register_patterns.clone_from(&cursor.register_patterns);
     }
-}
-
-/// The registers of a cursor that reads only named ones; otherwise none.
-fn select_registers(cursor: &Cursor) -> Vec<String> {
-    if cursor.all_registers || !cursor.register_patterns.is_empty() {
-        Vec::new()
-    } else {
-        cursor.registers.clone()
-    }
+    filter
 }
 
 async fn is_in_use(client: &Client, cursor: &Cursor) -> Result<bool, Failure> {

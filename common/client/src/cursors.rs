@@ -121,23 +121,19 @@ pub async fn cursors(
     let client = connector.connect().await?;
     let format = connector.output();
     let list = async || client.answer(client.node().list_cursors(ListCursorsRequest {})).await;
-    let is_restricted = async || client.status().await.is_ok_and(|status| status.restricted);
-    if Box::pin(is_dry_run(&client, verb, console)).await? {
-        return Ok(());
-    }
+
     match verb {
         CursorsVerb::List => {
             let mut found = list().await?;
             for cursor in &mut found.cursors {
                 include_parked_retries(&client, format, cursor).await;
             }
-            print(console, format, &found, &found.cursors, is_restricted().await)
+            print(console, format, &found, &found.cursors, is_restricted(&client).await)
         }
         CursorsVerb::Show { name } => {
             let list_command = console.verb(&connector.options(), "cursors list");
-            let mut cursor = cursor_effects::select_cursor(&list().await?.cursors, name, &list_command)?;
-            include_parked_retries(&client, format, &mut cursor).await;
-            print_one(console, format, &cursor, is_restricted().await)?;
+            let cursor = cursor_effects::select_cursor(&list().await?.cursors, name, &list_command)?;
+            show_cursor(&client, format, cursor.clone(), console).await?;
             if format == Format::Table {
                 writeln!(console.out, "\nregisters: {}", escape::text(&describe_registers(&cursor)))?;
                 // A caller that may not read the peer's status still gets the cursor.
@@ -151,25 +147,32 @@ pub async fn cursors(
             }
             Ok(())
         }
-        CursorsVerb::Delete { name, .. } => client
-            .answer(client.node().delete_cursor(DeleteCursorRequest { name: name.clone() }))
-            .await
-            .map(drop),
+        CursorsVerb::Delete { name, confirm } => {
+            let effect = cursor_effects::describe_deletion(&client, name).await;
+            if !confirm.confirm_if_known(console, effect)?.is_dry_run() {
+                client
+                    .answer(client.node().delete_cursor(DeleteCursorRequest { name: name.clone() }))
+                    .await?;
+            }
+            Ok(())
+        }
         CursorsVerb::Release { name } => {
             let request = ReleaseLeasesRequest { cursor: name.clone() };
-            let mut cursor = client.answer(client.node().release_leases(request)).await?;
-            include_parked_retries(&client, format, &mut cursor).await;
-            print_one(console, format, &cursor, is_restricted().await)
+            let cursor = client.answer(client.node().release_leases(request)).await?;
+            show_cursor(&client, format, cursor, console).await
         }
         CursorsVerb::Parked { name } => {
             let request = ListParkedRequest { cursor: name.clone() };
             print_parked(console, format, &client.answer(client.node().list_parked(request)).await?)
         }
-        CursorsVerb::Move { name, to, .. } => {
+        CursorsVerb::Move { name, to, confirm } => {
             let request = MoveCursorRequest { cursor: name.clone(), ..to.clone() };
-            let mut cursor = client.answer(client.node().move_cursor(request)).await?;
-            include_parked_retries(&client, format, &mut cursor).await;
-            print_one(console, format, &cursor, is_restricted().await)
+            let effect = Box::pin(cursor_effects::describe_move(&client, &request)).await;
+            if confirm.confirm_if_known(console, effect)?.is_dry_run() {
+                return Ok(());
+            }
+            let cursor = client.answer(client.node().move_cursor(request)).await?;
+            show_cursor(&client, format, cursor, console).await
         }
         CursorsVerb::Park { name, ids, all } => {
             let request = parked_ids(&client, name, ids).await?;
@@ -185,14 +188,24 @@ pub async fn cursors(
             }
             Ok(())
         }
-        CursorsVerb::Drop { name, ids, failing: true, .. } => {
+        CursorsVerb::Drop { name, ids, failing: true, confirm, .. } => {
             let request = parked_ids(&client, name, ids).await?;
+            let effect = cursor_effects::describe_dropping_failing(&client, name, &request.ids).await;
+            if confirm.confirm_if_known(console, effect)?.is_dry_run() {
+                return Ok(());
+            }
             let result = client.answer(client.node().drop_failing(request)).await?;
             print_set_aside(console, format, "dropped", result)
         }
         CursorsVerb::Retry { name, ids } | CursorsVerb::Drop { name, ids, .. } => {
-            let cursor = list().await?.cursors.into_iter().find(|cursor| cursor.name == *name);
             let request = parked_ids(&client, name, ids).await?;
+            if let CursorsVerb::Drop { confirm, .. } = verb {
+                let effect = cursor_effects::describe_dropping_parked(&client, name, &request.ids).await;
+                if confirm.confirm_if_known(console, effect)?.is_dry_run() {
+                    return Ok(());
+                }
+            }
+            let cursor = cursor_effects::find_cursor(&client, name).await?;
             let drops = matches!(verb, CursorsVerb::Drop { .. });
             let result = Box::pin(change_parked(&client, request, drops, format, console)).await;
             // Also after a refusal, because the id may be that of a failing transaction.
@@ -206,27 +219,18 @@ pub async fn cursors(
     }
 }
 
-/// Shows and confirms the effect of a command after which a cursor may never deliver some transactions.
-async fn is_dry_run(client: &Client, verb: &CursorsVerb, console: &mut Console<'_>) -> Result<bool, Failure> {
-    let (confirm, effect) = match verb {
-        CursorsVerb::Delete { name, confirm } => {
-            (confirm, cursor_effects::describe_deletion(client, name).await)
-        }
-        CursorsVerb::Move { name, to, confirm } => {
-            let request = MoveCursorRequest { cursor: name.clone(), ..to.clone() };
-            (confirm, cursor_effects::describe_move(client, &request).await)
-        }
-        CursorsVerb::Drop { name, ids, failing, confirm, .. } => {
-            let ids = parked_ids(client, name, ids).await?.ids;
-            if *failing {
-                (confirm, cursor_effects::describe_dropping_failing(client, name, &ids).await)
-            } else {
-                (confirm, cursor_effects::describe_dropping_parked(client, name, &ids).await)
-            }
-        }
-        _ => return Ok(false),
-    };
-    Ok(confirm.confirm_if_known(console, effect)?.is_dry_run())
+async fn is_restricted(client: &Client) -> bool {
+    client.status().await.is_ok_and(|status| status.restricted)
+}
+
+async fn show_cursor(
+    client: &Client,
+    format: Format,
+    mut cursor: Cursor,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    include_parked_retries(client, format, &mut cursor).await;
+    print_one(console, format, &cursor, is_restricted(client).await)
 }
 
 /// Drops or retries parked transactions.

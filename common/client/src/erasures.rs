@@ -15,6 +15,7 @@ use sorcha_text::peer_name;
 use tokio::time::Instant;
 
 use crate::client::{Client, PeerConnector};
+use crate::count_transactions;
 use crate::ids::TypedId;
 use crate::register_effects::shows_effect;
 
@@ -46,7 +47,6 @@ pub struct EraseArgs {
     /// How long to wait for all members to confirm the erasure, such as 2m
     #[arg(long, value_name = "TIME", value_parser = text::duration)]
     pub wait: Option<Duration>,
-    /// `--dry-run` and `--yes`.
     #[command(flatten)]
     pub confirm: ConfirmArgs,
 }
@@ -77,7 +77,7 @@ pub async fn erase(
         let members = list(&client, &checked.register, 1).await?.members.len();
         let effect = Effect::new(format!(
             "erase the bodies of {} of register {} at {}",
-            count_transactions(&checked),
+            count_transactions(checked.transactions.len() as u64),
             checked.register,
             count(members as u64, "member")
         ));
@@ -105,20 +105,15 @@ pub async fn erase(
             console.out,
             "Erasure {} of {} in register {register} is signed.",
             escape::text(&erasure.id),
-            count_transactions(&erasure)
+            count_transactions(erasure.transactions.len() as u64)
         )?;
     }
-    let program = console.program;
     for id in &erasure.not_held {
-        let id = escape::text(id);
-        writeln!(
-            console.err,
-            "{program}: warning: this peer does not hold transaction {id}: if the id is mistyped, erase the right one too"
-        )?;
+        console.warn(&format!(
+            "this peer does not hold transaction {id}: if the id is mistyped, erase the right one too"
+        ));
     }
-    if let Some(warning) = describe_former_members(&list(&client, &erasure.register, 1).await?) {
-        writeln!(console.err, "{program}: warning: {warning}")?;
-    }
+    warn_of_former_members(&list(&client, &erasure.register, 1).await?, console);
     match args.wait {
         Some(wait) => wait_for_members(&client, &erasure.register, wait, connector.output(), console).await,
         None if connector.output() == Format::Table => {
@@ -129,21 +124,14 @@ pub async fn erase(
     }
 }
 
-fn describe_former_members(found: &v1::Erasures) -> Option<String> {
-    (!found.former_members.is_empty()).then(|| {
-        escape::text(&format!(
+fn warn_of_former_members(found: &v1::Erasures, console: &mut Console<'_>) {
+    if !found.former_members.is_empty() {
+        console.warn(&format!(
             "former members get no erasure, and keep the bodies that they had: {}; run `sorcha-peer register leave {} --force` there, or \
              delete their disks",
             found.former_members.join(", "),
             found.register
-        ))
-    })
-}
-
-fn count_transactions(erasure: &ErasureInfo) -> String {
-    match erasure.transactions.len() {
-        1 => "1 transaction".to_owned(),
-        count => format!("{count} transactions"),
+        ));
     }
 }
 
@@ -235,9 +223,7 @@ pub(crate) async fn show(
         vec![Cell::new(&member.uri), Cell::new(member.unconfirmed.to_string()), state]
     };
     console.table(&["MEMBER", "UNCONFIRMED", "STATE"], found.members.iter().map(member))?;
-    if let Some(warning) = describe_former_members(&found) {
-        writeln!(console.err, "{}: warning: {warning}", console.program)?;
-    }
+    warn_of_former_members(&found, console);
     writeln!(console.out)?;
     let own = client.own_uri().await?;
     let erasure = |erasure: &ErasureInfo| {

@@ -110,7 +110,7 @@ async fn print_admin_log(
         writeln!(console.err, "{}: there are earlier entries: `--recent {all}` prints all", console.program)?;
     }
     if !log.warning.is_empty() {
-        writeln!(console.err, "{}: warning: {}", console.program, escape::text(&log.warning))?;
+        console.warn(&log.warning);
     }
     Ok(())
 }

@@ -62,10 +62,7 @@ pub async fn get(
         })
     })?;
     let mut file = BufWriter::new(file);
-    let written = match copy(client, source, &mut file).await {
-        Ok(()) => file.flush().map_err(Failure::from),
-        Err(failure) => Err(failure),
-    };
+    let written = copy(client, source, &mut file).await.and_then(|()| Ok(file.flush()?));
     if written.is_err() {
         // No incomplete body is left behind.
         let _left = std::fs::remove_file(path);
@@ -79,8 +76,7 @@ async fn print_headers(
     format: Format,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    let request = GetTransactionRequest { id: id.bytes(client).await?, header_only: true };
-    let transaction = client.answer(client.node().get_transaction(request)).await?;
+    let transaction = client.get_header(id.bytes(client).await?).await?;
     if format != Format::Table {
         return console.value(format, &transaction.headers);
     }
@@ -114,9 +110,7 @@ async fn locate(client: &Client, id: &TypedId) -> Result<(Transaction, BodySourc
             let parts =
                 client.answer_within(client.timeout(), client.node().get_returned_body(request)).await;
             let source = BodySource::Returned(Box::new(parts.map_err(|_| refusal)?.into_inner()));
-            let request = GetTransactionRequest { id, header_only: true };
-            let transaction = client.answer(client.node().get_transaction(request)).await?;
-            Ok((transaction, source))
+            Ok((client.get_header(id).await?, source))
         }
         Err(failure) => Err(failure),
     }

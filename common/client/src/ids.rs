@@ -69,8 +69,7 @@ impl TypedId {
         if id.len() * 2 == DIGITS {
             return Ok(id);
         }
-        let request = GetTransactionRequest { id, header_only: true };
-        Ok(client.answer(client.node().get_transaction(request)).await?.id)
+        Ok(client.get_header(id).await?.id)
     }
 }
 

@@ -75,6 +75,11 @@ fn print_list<T: Serialize, I>(
     console.table(head, items.iter().map(row))
 }
 
+/// `1 transaction`, `1204 transactions`. Unlike [`sorcha_cli::text::count`], it does not group the digits.
+fn count_transactions(count: u64) -> String {
+    if count == 1 { "1 transaction".to_owned() } else { format!("{count} transactions") }
+}
+
 /// Waits for `work`, at most until the deadline `end`. `None` if the deadline came first.
 async fn wait_until<T>(end: Option<Instant>, work: impl Future<Output = T>) -> Option<T> {
     match end {

@@ -7,14 +7,13 @@ use std::time::Duration;
 use sorcha_cli::escape::shell_word;
 use sorcha_cli::{Console, Failure, escape, text};
 use sorcha_proto::v1::{
-    GetRegisterRequest, ListMembersRequest, ListOpenRegistersRequest, ListRegistersRequest, OpenRegisters,
-    SearchRequest,
+    GetRegisterRequest, ListMembersRequest, ListOpenRegistersRequest, OpenRegisters, SearchRequest,
 };
 use sorcha_text::peer_name;
 
-use crate::client::{Client, PeerConnector};
+use crate::client::{Client, LIST_BYTES_MAX, PeerConnector};
 use crate::links;
-use crate::register_list::{LIST_BYTES_MAX, quote_name};
+use crate::register_list::quote_name;
 
 /// How long a warning may wait for the list of open registers. A peer's first list reads the index of its
 /// whole store (guess).
@@ -33,6 +32,27 @@ pub(crate) async fn list_open(client: &Client, search: &str) -> Option<OpenRegis
     Some(client.answer_within(client.timeout(), node.list_open_registers(request)).await.ok()?.into_inner())
 }
 
+/// The open registers that the peer could list in a short time.
+pub(crate) struct OpenNames(Option<OpenRegisters>);
+
+impl OpenNames {
+    pub(crate) async fn list(client: &Client) -> Self {
+        Self(list_open_briefly(client, "").await)
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().flat_map(|listed| &listed.open_registers).map(|register| register.name.as_str())
+    }
+
+    /// Whether the peer holds nothing of this register. If the list is incomplete, a search decides.
+    pub(crate) async fn lacks(&self, client: &Client, name: &str) -> bool {
+        let is_complete = self.0.as_ref().is_some_and(|listed| !listed.incomplete);
+        let selection = SearchRequest { registers: vec![name.to_owned()], ..SearchRequest::default() };
+        self.iter().all(|listed| listed != name)
+            && (is_complete || has_no_transaction(client, selection).await)
+    }
+}
+
 /// Whether the peer has a private register of this name, with or without its trust domain.
 pub(crate) async fn is_private(client: &Client, name: &str) -> bool {
     let request = GetRegisterRequest { name: name.to_owned() };
@@ -41,9 +61,7 @@ pub(crate) async fn is_private(client: &Client, name: &str) -> bool {
 
 /// The full names of the private registers that the caller may know of. `None` if the peer does not say.
 pub(crate) async fn list_private(client: &Client) -> Option<Vec<String>> {
-    let mut node = client.node().max_decoding_message_size(LIST_BYTES_MAX);
-    let listed = client.answer(node.list_registers(ListRegistersRequest::default())).await.ok()?;
-    Some(listed.registers.into_iter().map(|register| register.name).collect())
+    Some(client.list_registers().await.ok()?.into_iter().map(|register| register.name).collect())
 }
 
 /// The private register that a mistyped name probably means, escaped for a message.

@@ -10,8 +10,7 @@ use sorcha_cli::confirm::{ConfirmArgs, Effect};
 use sorcha_cli::text::{self, duration};
 use sorcha_cli::{Cell, Console, Failure, Format, Tone, escape};
 use sorcha_proto::v1::{
-    GetHoldersRequest, GetTransactionRequest, ListOutboxRequest, ListQuarantineRequest, OutboxEntry,
-    OutboxIds, QuarantineEntry,
+    GetHoldersRequest, ListOutboxRequest, ListQuarantineRequest, OutboxEntry, OutboxIds, QuarantineEntry,
 };
 
 use crate::client::{Client, PeerConnector};
@@ -174,8 +173,7 @@ async fn check_in_outbox(client: &Client, ids: &[Bytes]) -> Result<(), Failure> 
 async fn describe_discard(client: &Client, ids: &[Bytes], save_command: &str) -> Result<Effect, Failure> {
     let mut doubts = Vec::new();
     for id in ids {
-        let request = GetTransactionRequest { id: id.clone(), header_only: true };
-        let transaction = client.answer(client.node().get_transaction(request)).await?;
+        let transaction = client.get_header(id.clone()).await?;
         // Only a transaction that has returned to the outbox has no position.
         if transaction.private && transaction.position == 0 {
             doubts.push(format!(

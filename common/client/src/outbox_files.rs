@@ -60,11 +60,7 @@ pub(crate) async fn export(
         let body = batch.transactions.first_mut().and_then(|exported| exported.body.take());
         (body.unwrap_or_default(), Some(hex::encode(batch.encode_to_vec())))
     } else {
-        writeln!(
-            console.err,
-            "{}: warning: the export has no signature, so it can be submitted again but not imported",
-            console.program
-        )?;
+        console.warn("the export has no signature, so it can be submitted again but not imported");
         (transaction.body.clone(), None)
     };
     let mut content = serde_json::to_vec(&FirstLine { transaction, envelope }).expect("text and numbers");
@@ -127,9 +123,7 @@ async fn export_into(
     directory: &Path,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    let request = GetTransactionRequest { id: id.clone(), header_only: true };
-    let v1::Transaction { incarnation, sequence, .. } =
-        client.answer(client.node().get_transaction(request)).await?;
+    let v1::Transaction { incarnation, sequence, .. } = client.get_header(id.clone()).await?;
     let path = directory.join(format!("{incarnation:015}-{sequence:012}-{}.{EXTENSION}", hex::encode(id)));
     if path.exists() {
         return Ok(());

@@ -7,6 +7,7 @@ use sorcha_problems::wording::count;
 use sorcha_proto::v1::{GetRegisterRequest, LeaveRegisterRequest, RejoinRegisterRequest};
 
 use crate::client::PeerConnector;
+use crate::count_transactions;
 use crate::register_effects::shows_effect;
 
 /// The subcommands of `register` by which a member decides for itself.
@@ -21,7 +22,6 @@ pub enum ParticipationVerb {
         /// copy of a transaction. It also cannot leave while the manifest lists it as a member
         #[arg(long)]
         force: bool,
-        /// `--dry-run` and `--yes`.
         #[command(flatten)]
         confirm: ConfirmArgs,
     },
@@ -50,9 +50,7 @@ pub async fn run(
 ) -> Result<(), Failure> {
     match verb {
         ParticipationVerb::Leave { name, force, confirm } => {
-            let request =
-                LeaveRegisterRequest { name: name.clone(), force: *force, dry_run: confirm.dry_run };
-            leave(connector, request, *confirm, console).await
+            leave(connector, name, *force, *confirm, console).await
         }
         ParticipationVerb::Rejoin { name } => rejoin(connector, name.clone(), console).await,
     }
@@ -60,28 +58,29 @@ pub async fn run(
 
 async fn leave(
     connector: &impl PeerConnector,
-    request: LeaveRegisterRequest,
+    name: &str,
+    force: bool,
     flags: ConfirmArgs,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     let client = connector.connect().await?;
-    let is_dry_run = request.dry_run;
+
     // The peer carries out a dry run, whose output scripts read.
-    if !is_dry_run && shows_effect(flags, console) {
-        let lookup = GetRegisterRequest { name: request.name.clone() };
+    if !flags.dry_run && shows_effect(flags, console) {
+        let lookup = GetRegisterRequest { name: name.to_owned() };
         let register = client.answer(client.node().get_register(lookup)).await?;
         let transactions = count(register.transactions, "transaction");
         let effect = Effect::new(format!("delete {transactions} of register {} at this peer", register.name));
         let _proceeds = flags.confirm(console, &effect)?;
     }
+    let request = LeaveRegisterRequest { name: name.to_owned(), force, dry_run: flags.dry_run };
     let left = client.answer(client.node().leave_register(request)).await?;
     if connector.output() != Format::Table {
         return console.value(connector.output(), &left);
     }
     let name = escape::text(&left.name);
-    let transactions =
-        format!("{} transaction{}", left.transactions, if left.transactions == 1 { "" } else { "s" });
-    if is_dry_run {
+    let transactions = count_transactions(left.transactions);
+    if flags.dry_run {
         writeln!(console.out, "This peer would discard {transactions} of register {name}.")?;
         for risk in &left.risks {
             writeln!(console.out, "It needs --force, because {}.", escape::text(risk))?;

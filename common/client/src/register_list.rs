@@ -6,14 +6,10 @@ use std::time::Duration;
 use clap::Args;
 use serde::Serialize;
 use sorcha_cli::{Cell, Console, Failure, Format, Tone, escape, text};
-use sorcha_proto::v1::{
-    ListOpenRegistersRequest, ListRegistersRequest, OpenRegister, OpenRegisters, RegisterInfo,
-};
+use sorcha_proto::v1::{ListOpenRegistersRequest, OpenRegister, OpenRegisters, RegisterInfo};
 
-use crate::client::Client;
+use crate::client::{Client, LIST_BYTES_MAX};
 
-/// Longest list of registers: 16 KiB for each private one that a peer may hold.
-pub const LIST_BYTES_MAX: usize = 256 << 20;
 /// Open registers below the table of the private ones (guess: a screen).
 const OVERVIEW_ROWS_MAX: u32 = 40;
 
@@ -93,8 +89,7 @@ pub(crate) async fn list(
         print_open(console, &open.open_registers)?;
         return print_omissions(console, &open);
     }
-    let registers = client.answer(node.list_registers(ListRegistersRequest::default())).await?.registers;
-    let mut all = AllRegisters { registers, open: None };
+    let mut all = AllRegisters { registers: client.list_registers().await?, open: None };
     if !args.private {
         // The private registers are worth listing even if the search for open ones fails.
         match client.answer(node.list_open_registers(request)).await {

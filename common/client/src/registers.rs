@@ -10,9 +10,8 @@ use sorcha_cli::{Cell, Console, Failure, Format, Tone};
 use sorcha_cli::{escape, text};
 use sorcha_proto::v1::preview_register_change_request::Change;
 use sorcha_proto::v1::{
-    AddToRegisterRequest, CreateRegisterRequest, GetRegisterRequest, GetTransactionRequest,
-    RecoverRegisterRequest, RegisterHistoryEntry, RegisterInfo, RemoveFromRegisterRequest,
-    SetRegisterRetentionRequest,
+    AddToRegisterRequest, CreateRegisterRequest, GetRegisterRequest, RecoverRegisterRequest,
+    RegisterHistoryEntry, RegisterInfo, RemoveFromRegisterRequest, SetRegisterRetentionRequest,
 };
 use sorcha_text::peer_name;
 
@@ -23,8 +22,7 @@ use crate::name_hints::explain_refusal;
 use crate::open_registers::{self, CreateOpenArgs};
 use crate::participation::{self, ParticipationVerb};
 use crate::register_effects::confirm_change;
-pub use crate::register_list::{LIST_BYTES_MAX, ListArgs};
-use crate::register_list::{describe_count, list, retention};
+use crate::register_list::{ListArgs, describe_count, list, retention};
 use crate::register_removals::print_removals;
 
 /// The subcommands of `register`.
@@ -48,7 +46,6 @@ pub enum RegisterVerb {
         /// How long members keep transactions, such as 1y. Use `none` to keep them indefinitely
         #[arg(long, value_name = "TIME", value_parser = parse_age, default_value = "none")]
         retention_age: u64,
-        /// `--dry-run` and `--yes`.
         #[command(flatten)]
         confirm: ConfirmArgs,
     },
@@ -69,7 +66,6 @@ pub enum RegisterVerb {
         /// retention
         #[arg(long)]
         owner: bool,
-        /// `--dry-run` and `--yes`.
         #[command(flatten)]
         confirm: ConfirmArgs,
     },
@@ -91,7 +87,6 @@ pub enum RegisterVerb {
         /// If only offline members have a transaction from that writer, the transaction becomes invalid
         #[arg(long)]
         force: bool,
-        /// `--dry-run` and `--yes`.
         #[command(flatten)]
         confirm: ConfirmArgs,
     },
@@ -103,7 +98,6 @@ pub enum RegisterVerb {
         /// A time that looks like a mistake and deletes transactions needs a confirmation or --yes
         #[arg(long, value_name = "TIME", value_parser = parse_age)]
         retention_age: u64,
-        /// `--dry-run` and `--yes`.
         #[command(flatten)]
         confirm: ConfirmArgs,
     },
@@ -119,14 +113,12 @@ pub enum RegisterVerb {
         /// Claim the register even if it still has an owner. The current owner loses its role
         #[arg(long, conflicts_with = "owner")]
         force: bool,
-        /// `--dry-run` and `--yes`.
         #[command(flatten)]
         confirm: ConfirmArgs,
     },
     /// Permanently erase the bodies of transactions on all members of a private register. The headers are
     /// kept
     Erase {
-        /// What to erase.
         #[command(flatten)]
         args: EraseArgs,
         /// The `ca` directory in the network's state directory. Needed only for registers managed by
@@ -237,30 +229,25 @@ async fn run(
     verb: RegisterVerb,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    if let RegisterVerb::Erase { args, ca } = &verb {
-        let authority =
-            async || ca.as_deref().map(sorcha_pki::files::read_authority).transpose().map_err(Failure::usage);
-        return erasures::erase(connector, args, authority, console).await;
-    }
-    if let RegisterVerb::CreateOpen(args) = &verb {
-        open_registers::create(connector, args).await?;
-        return open_registers::print_created(args, connector.output(), console);
-    }
-    if let RegisterVerb::Participation(verb) = &verb {
-        return participation::run(connector, verb, console).await;
-    }
-    let client = connector.connect().await?;
     let is_new = matches!(verb, RegisterVerb::Create { .. });
     let is_claim = matches!(verb, RegisterVerb::Recover { owner: None, .. });
     let (mut change, flags) = match verb {
+        RegisterVerb::Read(verb) => return read(connector, &verb, console).await,
+        RegisterVerb::Participation(verb) => return participation::run(connector, &verb, console).await,
+        RegisterVerb::CreateOpen(args) => {
+            open_registers::create(connector, &args).await?;
+            return open_registers::print_created(&args, connector.output(), console);
+        }
+        RegisterVerb::Erase { args, ca } => {
+            let authority = async || {
+                ca.as_deref().map(sorcha_pki::files::read_authority).transpose().map_err(Failure::usage)
+            };
+            return erasures::erase(connector, &args, authority, console).await;
+        }
         RegisterVerb::Recover { name, owner, force, confirm } => (
             Change::Recover(RecoverRegisterRequest { name, owner: owner.unwrap_or_default(), force }),
             confirm,
         ),
-        RegisterVerb::CreateOpen(_) | RegisterVerb::Erase { .. } | RegisterVerb::Participation(_) => {
-            unreachable!("handled above")
-        }
-        RegisterVerb::Read(verb) => return read_with(&client, connector.output(), &verb, console).await,
         RegisterVerb::Create { name, members, writers, owners, retention_age, confirm } => {
             let request = CreateRegisterRequest {
                 name,
@@ -288,6 +275,7 @@ async fn run(
             (Change::Retention(request), confirm)
         }
     };
+    let client = connector.connect().await?;
     if confirm_change(&client, &mut change, flags, console).await?.is_dry_run() {
         return Ok(());
     }
@@ -329,15 +317,8 @@ pub async fn read(
     verb: &RegisterReadVerb,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    read_with(&connector.connect().await?, connector.output(), verb, console).await
-}
-
-async fn read_with(
-    client: &Client,
-    format: Format,
-    verb: &RegisterReadVerb,
-    console: &mut Console<'_>,
-) -> Result<(), Failure> {
+    let client = &connector.connect().await?;
+    let format = connector.output();
     match verb {
         RegisterReadVerb::List(args) => list(client, format, args, console).await,
         RegisterReadVerb::Show(args) if args.erasures => {
@@ -357,9 +338,7 @@ async fn show(
     let register = client.answer(client.node().get_register(request)).await?;
     let name = register.name.as_str();
     let (readers, heading) = if let Some(id) = &args.transaction {
-        let request =
-            GetTransactionRequest { id: TypedId::parse(id)?.bytes(client).await?, header_only: true };
-        let found = client.answer(client.node().get_transaction(request)).await?;
+        let found = client.get_header(TypedId::parse(id)?.bytes(client).await?).await?;
         let id = hex::encode(&found.id);
         let at_unix_ms = found.published_unix_ms;
         if !found.private || found.register != name {

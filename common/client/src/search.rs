@@ -7,13 +7,12 @@ use std::time::Instant;
 
 use clap::Args;
 use indicatif::ProgressBar;
-use sorcha_cli::{Console, Failure, Format, Tone, escape, progress, text};
+use sorcha_cli::{Console, Failure, Format, escape, progress, text};
 use sorcha_proto::v1::{SearchMatch, SearchRequest, SearchResponse};
-use sorcha_text::peer_name;
 
 use crate::client::PeerConnector;
-use crate::headers;
 use crate::period::{check_period, parse_time};
+use crate::tail::print_record;
 use crate::tail_warnings::{ScriptWarning, warn_of_empty_registers, warn_of_unknown_registers};
 use crate::term_hints::{explain_no_match, find_register_name};
 use crate::terms::TermArgs;
@@ -24,7 +23,6 @@ const MATCHES_MAX: u64 = 1_000;
 /// `search`.
 #[derive(Debug, Clone, Args)]
 pub struct SearchArgs {
-    /// The texts and `--header`.
     #[command(flatten)]
     pub terms: TermArgs,
     /// Register to search. Can be repeated [default: all registers that you may read]
@@ -113,7 +111,7 @@ pub async fn search(
     let seconds = began.elapsed().as_secs_f64();
     if totals.searched == 0 || args.registers.len() + args.register_patterns.len() > 1 {
         if !is_warned {
-            warn_of_unknown_registers(&client, &args.registers, console).await?;
+            warn_of_unknown_registers(&client, &args.registers, console).await;
         }
         warn_of_empty_registers(&client, &args.registers, ScriptWarning::Always, console).await;
     }
@@ -148,16 +146,8 @@ fn print_step(
 /// Prints a line as `tail` does, but with the part of the body that was found.
 fn print_match(console: &mut Console<'_>, own_uri: &str, found: &SearchMatch) -> Result<(), Failure> {
     let Some(transaction) = &found.transaction else { return Ok(()) };
-    let time = console.tone(Tone::Dim, &text::time(transaction.published_unix_ms));
-    let origin = escape::text(peer_name(&transaction.origin, own_uri));
-    let register = escape::text(if transaction.register.is_empty() { "-" } else { &transaction.register });
-    let bytes = text::bytes(transaction.body_bytes);
-    let id = hex::encode(transaction.id.get(..4).unwrap_or(&transaction.id));
-    let headers = headers::describe(transaction).join(", ");
-    let headers = if headers.is_empty() { headers } else { format!("[{headers}]  ") };
     let body = if transaction.erased { "(erased)".to_owned() } else { describe_excerpt(found) };
-    let summary = format!("{time}  {origin}  {register}  {bytes:>9}  {id}");
-    console.data_record(&summary, &format!("{headers}{body}"))
+    print_record(console, own_uri, transaction, &body)
 }
 
 /// In a binary body, each run of unreadable bytes becomes one dot, so that the texts between them stand out.

@@ -13,6 +13,7 @@ use sorcha_proto::v1::{
 };
 
 use crate::client::{Client, PeerConnector};
+use crate::count_transactions;
 use crate::wait::describe_deliveries;
 
 /// The column at which the values begin.
@@ -52,7 +53,8 @@ pub async fn print_details(
         0 => String::new(),
         _ => toned(console, Tone::Warning, text),
     };
-    let some = |count: u64, which: &str| warning_if(count, &format!("{}, {which}", transactions(count)));
+    let some =
+        |count: u64, which: &str| warning_if(count, &format!("{}, {which}", count_transactions(count)));
     let untrusted = format!("{} of signers that are not trusted here", status.quarantined);
     let banned = format!("{}: {} lists them", status.bans, console.verb(&connector.options(), "bans"));
     let counted = |text: String| if status.restricted { String::new() } else { text };
@@ -309,7 +311,7 @@ fn bootstrap(console: &Console<'_>, status: &Status) -> String {
 fn disk(console: &Console<'_>, status: &Status) -> String {
     // What is missing may have been damaged before this start.
     let damaged = status.damaged.max(status.damaged_missing).max(status.damage_uncounted.into());
-    let found = transactions(damaged);
+    let found = count_transactions(damaged);
     let (tone, state) = match (damaged, status.damaged_missing) {
         (0, _) => return String::new(),
         _ if status.damage_uncounted => (
@@ -333,7 +335,10 @@ pub async fn accept_loss(
     let client = connector.connect().await?;
     let effect = client.full_status().await.map(|status| {
         let unknown = if status.damage_uncounted { ", and a loss of unknown size" } else { "" };
-        Effect::new(format!("stop reporting {} as missing{unknown}", transactions(status.damaged_missing)))
+        Effect::new(format!(
+            "stop reporting {} as missing{unknown}",
+            count_transactions(status.damaged_missing)
+        ))
     });
     if confirm.confirm_if_known(console, effect)?.is_dry_run() {
         return Ok(());
@@ -345,14 +350,10 @@ pub async fn accept_loss(
     let lost = match (accepted.transactions, accepted.uncounted) {
         (0, false) => return Ok(writeln!(console.out, "no transaction is missing")?),
         (0, true) => "an unknown number of transactions".to_owned(),
-        (count, true) => format!("at least {}", transactions(count)),
-        (count, false) => transactions(count),
+        (count, true) => format!("at least {}", count_transactions(count)),
+        (count, false) => count_transactions(count),
     };
     Ok(writeln!(console.out, "accepted the loss of {lost}")?)
-}
-
-fn transactions(count: u64) -> String {
-    if count == 1 { "1 transaction".to_owned() } else { format!("{count} transactions") }
 }
 
 /// The publication time of the oldest transaction, if retention has removed older ones.

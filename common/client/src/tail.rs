@@ -129,7 +129,6 @@ impl TailArgs {
     }
 }
 
-/// Parses `--from` into the start of a request.
 /// An unset variable in a script must not make each run print everything again.
 fn parse_cursor(text: &str) -> Result<String, &'static str> {
     if text.is_empty() {
@@ -139,6 +138,7 @@ fn parse_cursor(text: &str) -> Result<String, &'static str> {
     }
 }
 
+/// Parses `--from` into the start of a request.
 fn parse_start(text: &str) -> Result<SubscribeOpen, String> {
     let start = |start: Start| SubscribeOpen { start: start.into(), ..SubscribeOpen::default() };
     match text {
@@ -249,10 +249,10 @@ async fn print_transactions(
     for warning in check_patterns(&client, &args.register_patterns).await? {
         console.warn(&warning);
     }
-    let mut are_names_checked = warn_of_unknown_registers(&client, &args.registers, console).await?;
+    let mut are_names_checked = warn_of_unknown_registers(&client, &args.registers, console).await;
     let own = client.own_uri().await?;
     let mut tail = Subscription::open(client, args.to_request(), console.out_kind, end).await?;
-    warn_of_origins(&tail.client, &args.origins, &own, console).await?;
+    warn_of_origins(&tail.client, &args.origins, &own, console).await;
     let mut printed = PrintedTransactions::default();
     while args.count.is_none_or(|count| printed.count < count) {
         match show_next(&mut tail, args, &own, connector.output(), &mut printed, console).await {
@@ -460,16 +460,26 @@ fn print(
     if format != Format::Table {
         return console.stream_value(format, &Line { transaction, preview });
     }
+    print_record(console, own_uri, &transaction, &format!("{preview}{more}"))
+}
+
+/// Prints a transaction's line in the table format. `body` is the part of its body to show, escaped.
+pub(crate) fn print_record(
+    console: &mut Console<'_>,
+    own_uri: &str,
+    transaction: &Transaction,
+    body: &str,
+) -> Result<(), Failure> {
     let time = console.tone(Tone::Dim, &text::time(transaction.published_unix_ms));
     let register = if transaction.register.is_empty() { "-" } else { &transaction.register };
     let id = hex::encode(transaction.id.get(..4).unwrap_or(&transaction.id));
     let origin = escape::text(peer_name(&transaction.origin, own_uri));
     let register = escape::text(register);
     let bytes = text::bytes(transaction.body_bytes);
-    let headers = headers::describe(&transaction).join(", ");
+    let headers = headers::describe(transaction).join(", ");
     let headers = if headers.is_empty() { headers } else { format!("[{headers}]  ") };
     let summary = format!("{time}  {origin}  {register}  {bytes:>9}  {id}");
-    console.data_record(&summary, &format!("{headers}{preview}{more}"))
+    console.data_record(&summary, &format!("{headers}{body}"))
 }
 
 fn too_few(printed: u64, count: Option<u64>) -> Failure {

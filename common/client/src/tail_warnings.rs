@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
-use sorcha_cli::{Console, Failure, escape};
-use sorcha_proto::v1::{CheckLabelsRequest, SearchRequest};
+use sorcha_cli::{Console, escape};
+use sorcha_proto::v1::{CheckLabelsRequest, PeerInfo};
 
 use crate::client::{Client, PeerConnector};
 use crate::links;
-use crate::name_hints::{complete_name, has_no_transaction, is_private, list_open_briefly, list_peer_names};
+use crate::name_hints::{OpenNames, complete_name, is_private, list_peer_names};
 use crate::patterns::{check_patterns, doubt_name, find_unmatched_pattern};
 use crate::register_list::quote_name;
 
@@ -36,9 +36,8 @@ pub async fn warn_of_mistyped_registers(
         }
         // The peer warns the worker itself of a `*` in a name.
         let names: Vec<String> = registers.iter().filter(|name| !name.contains('*')).cloned().collect();
-        if warn_of_unknown_registers(&client, &names, console).await.is_ok() {
-            warn_of_empty_registers(&client, &names, ScriptWarning::Always, console).await;
-        }
+        warn_of_unknown_registers(&client, &names, console).await;
+        warn_of_empty_registers(&client, &names, ScriptWarning::Always, console).await;
     };
     let _timed_out = tokio::time::timeout(NAME_CHECK_TIMEOUT, Box::pin(checking)).await;
 }
@@ -49,9 +48,9 @@ pub(crate) async fn warn_of_unknown_registers(
     client: &Client,
     registers: &[String],
     console: &mut Console<'_>,
-) -> Result<bool, Failure> {
+) -> bool {
     if registers.is_empty() {
-        return Ok(false);
+        return false;
     }
     // `doubt_name` warns of a `*`, in the words of the command line.
     let names = registers.iter().filter(|name| !name.contains('*')).cloned().collect();
@@ -62,9 +61,9 @@ pub(crate) async fn warn_of_unknown_registers(
         warnings.extend(doubt_name(client, name).await);
     }
     for warning in &warnings {
-        writeln!(console.err, "{}: warning: {}", console.program, escape::text(warning))?;
+        console.warn(warning);
     }
-    Ok(!warnings.is_empty())
+    !warnings.is_empty()
 }
 
 /// When a script, as opposed to a person at a terminal, is told that a register is empty.
@@ -87,24 +86,11 @@ pub(crate) async fn warn_of_empty_registers(
     if registers.is_empty() || when == ScriptWarning::Never {
         return;
     }
-    let listed = list_open_briefly(client, "").await;
-    let is_complete = listed.as_ref().is_some_and(|open| !open.incomplete);
-    let open = listed.unwrap_or_default().open_registers;
-    let names = || open.iter().map(|register| register.name.as_str());
+    let open = OpenNames::list(client).await;
     for given in registers {
-        if names().any(|name| name == given)
-            || is_private(client, given).await
-            || !(is_complete
-                || has_no_transaction(
-                    client,
-                    SearchRequest { registers: vec![given.clone()], ..SearchRequest::default() },
-                )
-                .await)
-        {
-            continue;
-        }
-        if when == ScriptWarning::Always || suggest_register(given, names()).is_some() {
-            console.warn(&describe_empty_register(given, names()));
+        let is_empty = open.lacks(client, given).await && !is_private(client, given).await;
+        if is_empty && (when == ScriptWarning::Always || suggest_register(given, open.iter()).is_some()) {
+            console.warn(&describe_empty_register(given, open.iter()));
         }
     }
 }
@@ -136,9 +122,9 @@ pub(crate) async fn warn_of_origins(
     origins: &[String],
     own_uri: &str,
     console: &mut Console<'_>,
-) -> Result<(), Failure> {
+) {
     if origins.is_empty() {
-        return Ok(());
+        return;
     }
     let names = list_peer_names(client, own_uri).await;
     for origin in origins.iter().map(|origin| origin.trim().to_ascii_lowercase()) {
@@ -153,16 +139,13 @@ pub(crate) async fn warn_of_origins(
     }
     let is_given = |text: &str| origins.iter().any(|origin| origin.trim().eq_ignore_ascii_case(text));
     let partners = links::list_partners(client, own_uri).await.unwrap_or_default();
-    for partner in partners.iter().filter(|peer| is_given(&peer.name) && !is_given(&peer.uri)) {
-        let program = console.program;
-        let name = escape::text(&partner.name);
-        let uri = escape::text(&partner.uri);
-        writeln!(
-            console.err,
-            "{program}: warning: --origin {name} leaves out a partner's peer of that name: to include it, add --origin {uri}"
-        )?;
+    for PeerInfo { name, uri, .. } in
+        partners.iter().filter(|peer| is_given(&peer.name) && !is_given(&peer.uri))
+    {
+        console.warn(&format!(
+            "--origin {name} leaves out a partner's peer of that name: to include it, add --origin {uri}"
+        ));
     }
-    Ok(())
 }
 
 /// Whether a preview of `chars_max` characters lacks a part of the body.

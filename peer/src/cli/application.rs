@@ -26,14 +26,13 @@ use sorcha_text::{parse_host_port, read_text_file};
 
 use self::list::{FAILOVER_KEY_FILE, Peers, add_peers, read_token_hashes, set_token_hashes};
 use self::permissions::PermissionArgs;
-use self::secrets::{SECRET_MODE, default_secrets, hash_token, random_text};
+use self::secrets::{SECRET_MODE, find_secrets_directory, generate_secret, hash_token, write_secret};
 
 /// The port of a serving peer that is named without one.
 const PORT_DEFAULT: u16 = 7453;
 const APPLICATION_DEFAULT: &str = "app";
 const PUBLIC_MODE: u32 = 0o644;
 
-/// What `application` does.
 #[derive(Debug, Subcommand)]
 pub(super) enum ApplicationCommand {
     /// Create the files that the port for applications needs: a CA, a certificate and a list of applications.
@@ -48,7 +47,6 @@ pub(super) enum ApplicationCommand {
     RetireToken(TokenArgs),
 }
 
-/// `application init`.
 #[derive(Debug, Args)]
 pub(super) struct InitArgs {
     /// Directory to create. Copy it to each peer that serves applications, and set
@@ -115,11 +113,11 @@ pub(super) fn application(command: &ApplicationCommand, console: &mut Console<'_
 /// Writes nothing until all input is known to be usable.
 fn init(args: &InitArgs, console: &mut Console<'_>) -> Result<(), Failure> {
     let directory = &args.directory;
-    let secrets = args.secrets.clone().map_or_else(|| default_secrets(directory), Ok)?;
+    let secrets = find_secrets_directory(args.secrets.as_deref(), directory)?;
     let list_path = directory.join(APPLICATIONS_FILE);
     let is_first_run = !list_path.exists();
     let name = args.application.as_deref().unwrap_or(APPLICATION_DEFAULT);
-    let token = random_text();
+    let token = generate_secret();
     let list = if is_first_run {
         first_list(name, &args.permissions.to_fields(name, &token)?)
     } else if args.application.is_none() && args.permissions.is_empty() {
@@ -159,12 +157,12 @@ fn init(args: &InitArgs, console: &mut Console<'_>) -> Result<(), Failure> {
         write(&secrets, TRUST_FILE, root.certificate_pem(), PUBLIC_MODE)?;
         write(&secrets, AUTHORITY_KEY_FILE, root.key_pem(), SECRET_MODE)?;
     }
-    let token_file = format!("{name}.token");
+    let token_file = secrets.join(format!("{name}.token"));
     if is_first_run {
-        write(&secrets, &token_file, &format!("{token}\n"), SECRET_MODE)?;
+        write_secret(&token_file, &token)?;
     }
     if new_list.contains(FAILOVER_KEY_FILE) && !directory.join(FAILOVER_KEY_FILE).exists() {
-        write(directory, FAILOVER_KEY_FILE, &format!("{}\n", random_text()), SECRET_MODE)?;
+        write_secret(&directory.join(FAILOVER_KEY_FILE), &generate_secret())?;
     }
     write(directory, KEY_FILE, &certificate.key_pem, SECRET_MODE)?;
     write(directory, CERTIFICATE_FILE, &certificate.certificate_pem, PUBLIC_MODE)?;
@@ -195,7 +193,7 @@ fn init(args: &InitArgs, console: &mut Console<'_>) -> Result<(), Failure> {
         [port] => port.to_owned(),
         _ => "PORT".to_owned(),
     };
-    let [root_file, token_file] = [TRUST_FILE, &token_file].map(|name| secrets.join(name));
+
     Ok(writeln!(
         console.out,
         "\nCopy it to each serving peer, for the user that runs the peer. Then add this to the peer's configuration, and restart it:\n\n    \
@@ -203,7 +201,7 @@ fn init(args: &InitArgs, console: &mut Console<'_>) -> Result<(), Failure> {
          Application '{name}' needs:\n\n    SORCHA_API={}\n    SORCHA_CA_FILE={}\n    SORCHA_TOKEN_FILE={}\n\n\
          Keep {} off the peers. With it, this command renews the certificate and adds peers.",
         addresses.join(","),
-        root_file.display(),
+        secrets.join(TRUST_FILE).display(),
         token_file.display(),
         secrets.display()
     )?)
@@ -211,8 +209,8 @@ fn init(args: &InitArgs, console: &mut Console<'_>) -> Result<(), Failure> {
 
 fn add_token(args: &TokenArgs, console: &mut Console<'_>) -> Result<(), Failure> {
     let name = &args.application;
-    let token = random_text();
-    let secrets = args.secrets.clone().map_or_else(|| default_secrets(&args.directory), Ok)?;
+    let token = generate_secret();
+    let secrets = find_secrets_directory(args.secrets.as_deref(), &args.directory)?;
     let list_path = args.directory.join(APPLICATIONS_FILE);
     let invalid = |error: String| Failure::Usage(format!("{}: {error}", list_path.display()));
     let list = read_text_file(&list_path).map_err(Failure::usage)?;
@@ -230,8 +228,7 @@ fn add_token(args: &TokenArgs, console: &mut Console<'_>) -> Result<(), Failure>
     }
 
     let next_file = secrets.join(format!("{name}.token.next"));
-    files::make_directory(&secrets).map_err(Failure::failed)?;
-    files::write(&next_file, format!("{token}\n").as_bytes(), SECRET_MODE).map_err(Failure::failed)?;
+    write_secret(&next_file, &token)?;
     files::write(&list_path, list.as_bytes(), SECRET_MODE).map_err(Failure::failed)?;
     Ok(writeln!(
         console.out,
@@ -248,7 +245,7 @@ fn add_token(args: &TokenArgs, console: &mut Console<'_>) -> Result<(), Failure>
 /// command puts it.
 fn retire_token(args: &TokenArgs, console: &mut Console<'_>) -> Result<(), Failure> {
     let name = &args.application;
-    let secrets = args.secrets.clone().map_or_else(|| default_secrets(&args.directory), Ok)?;
+    let secrets = find_secrets_directory(args.secrets.as_deref(), &args.directory)?;
     let list_path = args.directory.join(APPLICATIONS_FILE);
     let invalid = |error: String| Failure::Usage(format!("{}: {error}", list_path.display()));
     let list = read_text_file(&list_path).map_err(Failure::usage)?;

@@ -14,7 +14,6 @@ use super::options::GlobalOptions;
 /// The peers that `--all` calls, for a sentence.
 const ALL_PEERS: &str = "all peers of the local network";
 
-/// `ban`.
 #[derive(Debug, Clone, Args)]
 pub(super) struct LocalBanArgs {
     #[command(flatten)]
@@ -24,7 +23,6 @@ pub(super) struct LocalBanArgs {
     pub(super) all: bool,
 }
 
-/// `unban`.
 #[derive(Debug, Clone, Args)]
 pub(super) struct LocalUnbanArgs {
     /// Peer, IP address or IP range to unban, in any form that `ban` accepts
@@ -57,7 +55,7 @@ struct PeerBans {
 pub(super) async fn list_all(options: &GlobalOptions, console: &mut Console<'_>) -> Result<(), Failure> {
     let mut peers = Vec::new();
     for (peer, options) in options.for_each_peer()? {
-        peers.push(PeerBans { peer, bans: bans::of(&options).await? });
+        peers.push(PeerBans { peer, bans: bans::fetch_bans(&options).await? });
     }
     if options.output != Format::Table {
         return console.value(options.output, &peers);

@@ -9,7 +9,6 @@ use sorcha_client::client::TIMEOUT_DEFAULT;
 use super::admin;
 use super::options::GlobalOptions;
 
-/// `bundle`.
 #[derive(Debug, Clone, Args)]
 pub(super) struct LocalBundleArgs {
     #[command(flatten)]

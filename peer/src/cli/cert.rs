@@ -32,7 +32,6 @@ const LEAF_DAYS: u32 = 30;
 /// The longest validity in days: a hundred years.
 const DAYS_MAX: i64 = 36_500;
 
-/// What `cert` does.
 #[derive(Debug, Subcommand)]
 pub(super) enum CertCommand {
     /// Print the fields of a certificate. If you give a directory, also check that a peer can use the files
@@ -55,7 +54,6 @@ pub(super) enum CertCommand {
     Network(network::NetworkArgs),
 }
 
-/// `cert create-ca`.
 #[derive(Debug, Args)]
 pub(super) struct CreateArgs {
     /// Trust domain that the CA issues certificates for, such as example.org
@@ -69,7 +67,6 @@ pub(super) struct CreateArgs {
     days: u32,
 }
 
-/// `cert issue`.
 #[derive(Debug, Args)]
 pub(super) struct IssueArgs {
     /// Directory of the CA

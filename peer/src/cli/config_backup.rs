@@ -44,10 +44,9 @@ pub(super) fn check(config: &Config, findings: &mut Findings) -> Option<DropIn> 
 
 fn check_files(config: &Config, backup: &ConfiguredBackup) -> Findings {
     let settings = &config.backup;
-    let mut findings = Findings::default();
     let account = Account::of_directory(&config.state.directory);
     let mut checker =
-        Checker { findings: &mut findings, account, is_own_machine: config.state.directory.exists() };
+        Checker { findings: Findings::default(), account, is_own_machine: config.state.directory.exists() };
     if let Some(file) = &settings.key_file
         && checker.check_readable("backup.keyFile", file)
         && let Err(failure) = backup.check_keys()
@@ -58,18 +57,18 @@ fn check_files(config: &Config, backup: &ConfiguredBackup) -> Findings {
         Some(directory) => checker.check_directory(&directory),
         None => checker.check_credentials(settings, backup),
     }
-    findings
+    checker.findings
 }
 
-struct Checker<'a> {
-    findings: &'a mut Findings,
+struct Checker {
+    findings: Findings,
     /// The user that the peer runs as, if root runs the check.
     account: Option<Account>,
     /// Otherwise the configuration may be for another machine, and a missing file is only a warning.
     is_own_machine: bool,
 }
 
-impl Checker<'_> {
+impl Checker {
     /// Returns whether the path exists, so that its content can be checked.
     fn check_readable(&mut self, key: &str, path: &Path) -> bool {
         let shown = path.display();

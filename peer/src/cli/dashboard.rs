@@ -11,7 +11,6 @@ use sorcha_text::environment::read_variable;
 use super::admin;
 use super::options::GlobalOptions;
 
-/// `dashboard`.
 #[derive(Debug, Clone, Args)]
 pub(super) struct DashboardArgs {
     /// Address of the peer's admin port, as HOST:PORT. Not needed with --peer [default: 127.0.0.1:7452]

@@ -11,8 +11,6 @@ use sorcha_config::{ApiAddress, LoadedConfig};
 use sorcha_peer_node::driver::Stop;
 use sorcha_peer_node::handle::NodeHandle;
 use tokio::runtime::Runtime;
-use tokio::sync::oneshot;
-use tokio_util::sync::CancellationToken;
 
 use super::temporary_peer::{create_directory, delete_directory, prepare_peer};
 use crate::log;
@@ -21,7 +19,6 @@ use crate::run::{ConfigFile, RunError, StopSignals, block_on_peer, build_runtime
 /// How long the peer's last tasks may run before its directory is deleted (guess).
 const TASKS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// `dev`.
 #[derive(Debug, Args)]
 pub(super) struct DevArgs {
     /// Port of the peer's API on 127.0.0.1. Commands and client libraries use 7451 unless you give them an
@@ -97,13 +94,13 @@ fn replace_wildcard(bound: SocketAddr) -> SocketAddr {
 fn handle_signals(runtime: &Runtime) -> Result<StopSignals, RunError> {
     let _entered = runtime.enter();
     let signal = stop_signal()?;
-    let (sender, stop) = oneshot::channel();
+    let (sender, signals) = StopSignals::new();
     runtime.spawn(async move {
         signal.await;
         // The peer may have ended by itself.
         let _gone = sender.send(Stop { leaving: false });
     });
-    Ok(StopSignals { stop, stop_now: CancellationToken::new() })
+    Ok(signals)
 }
 
 #[cfg(test)]
@@ -122,8 +119,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let file = json!({"networkId": "dev", "trustDomain": "sorcha.local", "name": "dev", "listen": {"api": "127.0.0.1:0"}});
         let config = prepare_peer(file, directory.path()).unwrap().config;
-        let (_sender, stop) = oneshot::channel();
-        let signals = StopSignals { stop, stop_now: CancellationToken::new() };
+        let (_sender, signals) = StopSignals::new();
         let peer = Box::pin(serve(config, ConfigFile::default(), signals, |_, _| {
             sorcha_tasks::spawn_essential("renewal", async { panic!("a bug") });
             Ok(())

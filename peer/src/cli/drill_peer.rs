@@ -16,7 +16,6 @@ use sorcha_pki::{SpiffeId, files};
 use sorcha_roster::NetworkKey;
 use sorcha_text::api_address::ApiAddress;
 use tokio::sync::oneshot;
-use tokio_util::sync::CancellationToken;
 
 use super::membership::{plan_rehearsal, rehearse_recovery};
 use super::temporary_peer::{complete_config, create_directory, delete_directory, prepare_peer};
@@ -44,13 +43,13 @@ impl DrillHost for InProcessHost {
         let directory = create_directory("sorcha-drill-")?;
         let config = configure(uri, trust, directory.path())?;
         let token_file = config.listen.token_file.clone();
-        let (stop_sender, stop) = oneshot::channel();
+        let (stop_sender, signals) = StopSignals::new();
         let (address_sender, address) = oneshot::channel();
         let started = move |_: &NodeHandle, address: &str| {
             let _gone = address_sender.send(ApiAddress::Tcp(address.to_owned()));
             Ok(())
         };
-        let signals = StopSignals { stop, stop_now: CancellationToken::new() };
+
         let serving = Box::pin(serve(config, ConfigFile::default(), signals, started));
         let working = Box::pin(async {
             let address = address.await.map_err(Failure::failed)?;

@@ -11,7 +11,6 @@ use sorcha_pki::enrolment::JoinToken;
 
 use super::config_file::{FILE_DEFAULT, load, proxy_of_environment};
 
-/// `enrol`.
 #[derive(Debug, Clone, Args)]
 pub(super) struct EnrolArgs {
     /// Address of the operator's enrolment service, usually on port 7460

@@ -35,7 +35,6 @@ const CLOCK_OFFSET_S_MAX: i64 = (CLOCK_OFFSET_MS_MAX / 1000) as i64;
 /// File descriptors for everything but links: connections to both APIs, store, certificates.
 const OTHER_DESCRIPTORS: u64 = 2 * listen::CONNECTIONS_MAX as u64 + 64;
 
-/// `preflight`.
 #[derive(Debug, Clone, Args)]
 pub(super) struct PreflightArgs {
     /// Configuration file of the peer. For a peer in local mode, use --peer instead

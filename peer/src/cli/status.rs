@@ -15,7 +15,6 @@ use super::membership::has_service;
 use super::options::GlobalOptions;
 use super::{config_file, local_network, network_status, next_steps};
 
-/// `status`.
 #[derive(Debug, Args)]
 pub(super) struct StatusArgs {
     /// Show the problems of the whole network, and a line for each peer. Exits with code 3 if a peer does not

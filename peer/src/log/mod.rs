@@ -4,8 +4,8 @@
 //! stop. `debug`: single transactions, and dials with their addresses. `trace`: frames.
 
 mod queue;
-mod targets;
 
+use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -20,7 +20,6 @@ use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
 use self::queue::LineQueue;
-use self::targets::public_target;
 
 /// Silences the warnings of `h2`, which other peers can cause at any rate: the end of their links is logged
 /// anyway. `lsm_tree` would report each table that it writes.
@@ -54,6 +53,15 @@ pub(crate) fn flush() {
 
 fn parse_filter(filter: &str) -> Result<Targets, ParseError> {
     if filter == "off" { filter.parse() } else { format!("{DEFAULT_FILTER},{filter}").parse() }
+}
+
+/// The target that log lines show and that `log.level` selects. It is the module's path, except for the
+/// store, which the manual calls `sorcha_peer::store`.
+fn public_target(module: &str) -> Cow<'_, str> {
+    match module.strip_prefix("sorcha_peer_store") {
+        Some(rest) => Cow::Owned(format!("sorcha_peer::store{rest}")),
+        None => Cow::Borrowed(module),
+    }
 }
 
 /// A subscriber that both filters by public targets and shows them.
@@ -151,10 +159,10 @@ mod tests {
             ("info", "linked"),
             ("info,sorcha_peer::store=debug", "committed linked"),
             ("sorcha_peer=debug", "committed accepted stopping read linked"),
-            ("sorcha_peer::driver=debug", "stopping"),
-            ("sorcha_peer::transport::listener=debug,h2=warn", "accepted reset"),
-            ("debug,sorcha_peer=warn,sorcha_peer::log=info", "linked"),
-            ("debug,sorcha_peer::store=off,sorcha_peer::log=off", "accepted stopping read"),
+            ("sorcha_peer_node::driver=debug", "stopping read"),
+            ("sorcha_peer_net::transport::listener=debug,h2=warn", "accepted reset"),
+            ("debug,sorcha_peer=warn,sorcha_peer_node::telemetry=info", "linked"),
+            ("debug,sorcha_peer::store=off,sorcha_peer_node::telemetry=off", "accepted stopping read"),
         ] {
             let text = log_samples(filter, LogFormat::Text);
             let messages: Vec<&str> = text.lines().filter_map(|line| line.rsplit(' ').next()).collect();
@@ -164,9 +172,13 @@ mod tests {
 
     #[test]
     fn text_and_json_show_the_public_target() {
-        let text = log_samples("info", LogFormat::Text);
-        assert!(text.ends_with("  INFO sorcha_peer::log: linked\n"), "{text}");
-        let line: Value = serde_json::from_str(&log_samples("info", LogFormat::Json)).expect("one object");
-        assert_eq!((&line["target"], &line["message"]), (&"sorcha_peer::log".into(), &"linked".into()));
+        let filter = "sorcha_peer::store=debug";
+        let text = log_samples(filter, LogFormat::Text);
+        assert!(text.ends_with(" DEBUG sorcha_peer::store::writer: committed\n"), "{text}");
+        let line: Value = serde_json::from_str(&log_samples(filter, LogFormat::Json)).expect("one object");
+        assert_eq!(
+            (&line["target"], &line["message"]),
+            (&"sorcha_peer::store::writer".into(), &"committed".into())
+        );
     }
 }

@@ -23,7 +23,8 @@ pub(crate) struct ConfigFile {
     pub partners: Option<PathBuf>,
     /// The file `denied` beside it.
     pub denied: Option<PathBuf>,
-    /// The file `<name>.addresses` beside it.
+    /// The file `<name>.addresses` beside it. `None` without `advertise`, because address detection then
+    /// decides what the peer publishes.
     pub addresses: Option<PathBuf>,
     /// Other machines may use the local API without a token. Only `dev --listen` sets this; no setting can.
     pub is_api_open: bool,

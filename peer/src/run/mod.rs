@@ -53,7 +53,8 @@ pub(crate) fn run(
         tracing::warn!(file = %file.display(), "{warning}");
     }
     let warnings = warnings.iter().map(ToString::to_string).map(ConfigWarning::public).collect();
-    let addresses = Some(file.with_file_name(sorcha_config::addresses_file(&config.name)));
+    let addresses = (!config.advertise.is_empty())
+        .then(|| file.with_file_name(sorcha_config::addresses_file(&config.name)));
     let [denied, partners] = [DENIED_FILE, PARTNERS_FILE].map(|name| Some(file.with_file_name(name)));
     // A command cannot read a pipe again.
     let custom_path = std::path::absolute(file).ok().filter(|path| !is_default_file && path.is_file());

@@ -19,6 +19,14 @@ pub(crate) struct StopSignals {
     pub stop_now: CancellationToken,
 }
 
+impl StopSignals {
+    /// Also returns the sender that requests the orderly stop.
+    pub(crate) fn new() -> (oneshot::Sender<Stop>, Self) {
+        let (sender, stop) = oneshot::channel();
+        (sender, Self { stop, stop_now: CancellationToken::new() })
+    }
+}
+
 /// Handles the signals of the process once it is installed. Until then they have their default effect.
 #[derive(Debug)]
 pub(super) struct SignalHandler {
@@ -32,9 +40,8 @@ pub(super) struct SignalHandler {
 impl SignalHandler {
     /// Returns the handler, and the requests that it will make.
     pub(super) fn new(deadline: Duration) -> (Self, StopSignals) {
-        let (sender, stop) = oneshot::channel();
-        let stop_now = CancellationToken::new();
-        (Self { stop: Some(sender), stop_now: stop_now.clone(), deadline }, StopSignals { stop, stop_now })
+        let (sender, signals) = StopSignals::new();
+        (Self { stop: Some(sender), stop_now: signals.stop_now.clone(), deadline }, signals)
     }
 
     /// Needs a runtime. Later calls do nothing.

@@ -19,9 +19,8 @@ use sorcha_tasks::spawn_essential;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use super::addresses_file;
 use super::config_file::ConfigFile;
-use super::file_warnings::WatchedFiles;
+use super::{addresses_file, file_warnings};
 
 /// The running tasks, by how they stop.
 pub(super) struct BackgroundTasks {
@@ -50,8 +49,10 @@ impl BackgroundTasks {
             vec![spawn_certificates(parts, sources), spawn_essential("reports", Arc::clone(reports).serve())];
         abortable.extend(spawn_membership(config, parts, reports));
         abortable.extend(spawn_partners(config, file, parts));
-        abortable.push(spawn_file_warnings(config, file, parts));
-        abortable.push(spawn_kept_roots(config, parts));
+        abortable.push(spawn_essential("file warnings", file_warnings::report(config, file, parts)));
+        let keeping =
+            keep_roots(Arc::clone(&parts.tls), node.store().clone(), config.state.directory.clone());
+        abortable.push(spawn_essential("kept roots", keeping));
         abortable.push(spawn_declarations(parts));
         abortable.push(spawn_lag_tracking(parts));
         abortable.push(spawn_essential(
@@ -61,7 +62,10 @@ impl BackgroundTasks {
         let admin_log = spawn_essential("admin log", node.admin_log().clone().save_changes(stopping.clone()));
         let reach = spawn_address_detection(config, parts, stopping);
         abortable.push(spawn_essential("LAN discovery", Arc::clone(&parts.lan).run(config.discovery.lan)));
-        abortable.extend(spawn_addresses_file(config, file, parts));
+        if let Some(path) = file.addresses.clone() {
+            let following = addresses_file::follow(path, config.advertise.clone(), parts.completions.clone());
+            abortable.push(spawn_essential("addresses file", following));
+        }
         abortable.push(spawn_essential("absences", track_absences(node.clone(), parts.transport.clone())));
         // The peer works without traces.
         let traces = tokio::spawn(export_traces(
@@ -91,11 +95,6 @@ fn spawn_certificates(parts: &Parts, sources: CertificateSources) -> JoinHandle<
         node: parts.node.clone(),
     };
     spawn_essential("certificates", maintain_certificates(Arc::clone(&parts.tls), sources, users))
-}
-
-fn spawn_kept_roots(config: &Config, parts: &Parts) -> JoinHandle<()> {
-    let store = parts.node.store().clone();
-    spawn_essential("kept roots", keep_roots(Arc::clone(&parts.tls), store, config.state.directory.clone()))
 }
 
 fn spawn_membership(config: &Config, parts: &Parts, reports: &Arc<Reports>) -> Option<JoinHandle<()>> {
@@ -139,13 +138,6 @@ fn spawn_partners(config: &Config, file: &ConfigFile, parts: &Parts) -> Option<J
     Some(spawn_essential("partners", parts.partners.clone().follow_file(path, bootstrap, transport)))
 }
 
-fn spawn_file_warnings(config: &Config, file: &ConfigFile, parts: &Parts) -> JoinHandle<()> {
-    let store = parts.node.store().clone();
-    let readiness = parts.readiness.clone();
-    let files = WatchedFiles::new(config, file, parts.node.state_directory(), Arc::clone(&parts.tls));
-    spawn_essential("file warnings", files.report(file.warnings.clone(), store, readiness))
-}
-
 fn spawn_address_detection(config: &Config, parts: &Parts, stopping: &CancellationToken) -> JoinHandle<()> {
     let settings = reach::Settings {
         listen: parts.peer_address,
@@ -167,15 +159,6 @@ fn spawn_address_detection(config: &Config, parts: &Parts, stopping: &Cancellati
         "address detection",
         reach::detect(settings, handle, parts.transport.clone(), peers, publish, stopping.clone()),
     )
-}
-
-/// Without `advertise` the detection decides what is published.
-fn spawn_addresses_file(config: &Config, file: &ConfigFile, parts: &Parts) -> Option<JoinHandle<()>> {
-    let path = file.addresses.clone().filter(|_| !config.advertise.is_empty())?;
-    Some(spawn_essential(
-        "addresses file",
-        addresses_file::follow(path, config.advertise.clone(), parts.completions.clone()),
-    ))
 }
 
 fn spawn_lag_tracking(parts: &Parts) -> JoinHandle<()> {

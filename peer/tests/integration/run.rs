@@ -39,7 +39,8 @@ fn the_log_goes_to_standard_error_and_names_the_ports_that_were_given() {
     let place = tempfile::tempdir().expect("a temporary directory");
     let mut peer = start_peer(place.path(), "");
     let log = BufReader::new(peer.stderr.take().expect("piped"));
-    let started = log.lines().map_while(Result::ok).find(|line| line.contains(" sorcha_peer::run: started "));
+    let started =
+        log.lines().map_while(Result::ok).find(|line| line.contains(" sorcha_peer::run::serve: started "));
     peer.kill().expect("it runs");
     peer.wait().expect("it has ended");
 
@@ -84,20 +85,31 @@ fn log_until_a_dial_fails(level: &str, format: &str) -> Vec<String> {
 
 #[test]
 fn a_text_log_shows_only_the_targets_that_the_filter_names() {
-    let lines = log_until_a_dial_fails("error,sorcha_peer::bans=warn,sorcha_peer::log=info", "text");
+    let lines = log_until_a_dial_fails(
+        "error,sorcha_peer_node::bans=warn,sorcha_peer_node::telemetry::event_log=info",
+        "text",
+    );
     let targets: BTreeSet<&str> = lines.iter().filter_map(|line| line.split_whitespace().nth(2)).collect();
-    assert_eq!(targets, BTreeSet::from(["sorcha_peer::bans:", "sorcha_peer::log:"]), "{lines:#?}");
+    assert_eq!(
+        targets,
+        BTreeSet::from(["sorcha_peer_node::bans::file:", "sorcha_peer_node::telemetry::event_log:"]),
+        "{lines:#?}"
+    );
 }
 
 #[test]
 fn a_json_log_shows_public_targets_except_the_one_that_the_filter_turns_off() {
-    let lines = log_until_a_dial_fails("sorcha_peer=info,sorcha_peer::bans=off", "json");
+    let lines = log_until_a_dial_fails("sorcha_peer=info,sorcha_peer_node::bans=off", "json");
     let target = |line: &String| {
         let line: serde_json::Value = serde_json::from_str(line).expect("JSON");
         line["target"].as_str().expect("a target").to_owned()
     };
     let targets: BTreeSet<String> = lines.iter().map(target).collect();
-    assert!(targets.iter().all(|target| target.starts_with("sorcha_peer::")), "{targets:?}");
-    assert!(targets.contains("sorcha_peer::run") && targets.contains("sorcha_peer::log"), "{targets:?}");
-    assert!(!targets.contains("sorcha_peer::bans"), "{targets:?}");
+    assert!(targets.iter().all(|target| target.starts_with("sorcha_peer")), "{targets:?}");
+    assert!(
+        targets.contains("sorcha_peer::run::serve")
+            && targets.contains("sorcha_peer_node::telemetry::event_log"),
+        "{targets:?}"
+    );
+    assert!(!targets.contains("sorcha_peer_node::bans::file"), "{targets:?}");
 }

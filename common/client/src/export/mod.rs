@@ -38,7 +38,6 @@ const OUTPUT_BYTES: usize = 64 * 1024;
                              `submit --import` reads the output."
 )]
 pub struct ExportArgs {
-    /// The texts and `--header`.
     #[command(flatten)]
     pub terms: TermArgs,
     /// Register to export. Can be repeated [default: all registers that you may read]
@@ -93,7 +92,7 @@ async fn export_transactions(
     for warning in check_patterns(&client, &args.register_patterns).await? {
         console.warn(&warning);
     }
-    warn_of_unknown_registers(&client, &args.registers, console).await?;
+    warn_of_unknown_registers(&client, &args.registers, console).await;
     args.terms.check_at_peer(&client).await?;
     check_names(&client, &args.registers, &args.register_patterns).await?;
     if args.registers.is_empty()

@@ -2,10 +2,9 @@
 //! result.
 
 use sorcha_cli::{Failure, escape, text};
-use sorcha_proto::v1::SearchRequest;
 
 use crate::client::Client;
-use crate::name_hints::{has_no_transaction, list_open_briefly, list_private};
+use crate::name_hints::{OpenNames, list_private};
 use crate::patterns::find_unmatched_pattern;
 use crate::tail_warnings::{describe_empty_register, suggest_register};
 
@@ -29,13 +28,10 @@ async fn find_unknown_register(client: &Client, registers: &[String]) -> Option<
         return None;
     }
     let private = list_private(client).await?;
-    let listed = list_open_briefly(client, "").await;
-    let is_complete = listed.as_ref().is_some_and(|open| !open.incomplete);
-    let open = listed.unwrap_or_default().open_registers;
-    let names = || open.iter().map(|register| &register.name).chain(&private).map(String::as_str);
-    for given in registers.iter().filter(|given| names().all(|name| name != given.as_str())) {
-        let selection = SearchRequest { registers: vec![given.clone()], ..SearchRequest::default() };
-        if is_complete || has_no_transaction(client, selection).await {
+    let open = OpenNames::list(client).await;
+    let names = || open.iter().chain(private.iter().map(String::as_str));
+    for given in registers.iter().filter(|given| !private.contains(given)) {
+        if open.lacks(client, given).await {
             let is_full_name = |name: &&str| name.split_once('/').is_some_and(|(_, short)| short == given);
             let similar_private = || {
                 text::suggest_private_name(given, &private)

@@ -5,13 +5,12 @@ use std::time::Duration;
 
 use sorcha_cli::Failure;
 use sorcha_cli::text::count;
-use sorcha_proto::v1::{ListRegistersRequest, OriginGap, RegisterInfo, Status, SubscribeOpen, Transaction};
+use sorcha_proto::v1::{OriginGap, RegisterInfo, Status, SubscribeOpen, Transaction};
 use sorcha_registers::wildcard::matches_pattern;
 use tokio::time::{Instant, sleep};
 
 use crate::client::Client;
 use crate::lag::{Lag, POLL_INTERVAL, find_lag};
-use crate::register_list::LIST_BYTES_MAX;
 
 /// How long an export waits for a peer that is catching up. A peer that has just started, or joined a
 /// register, needs one round of reconciliation, which begins within 10 s.
@@ -27,8 +26,7 @@ pub(super) async fn list_doubts(
     let deadline = Instant::now() + CATCH_UP_TIMEOUT;
     loop {
         let status = client.status().await?;
-        let mut node = client.node().max_decoding_message_size(LIST_BYTES_MAX);
-        let private = client.answer(node.list_registers(ListRegistersRequest::default())).await?.registers;
+        let private = client.list_registers().await?;
         let lag = find_lag(&status, private.iter().filter(|register| is_requested(&register.name, request)));
         let is_catching_up = matches!(lag, Some(Lag::OpenRegisters | Lag::PrivateRegister(_)));
         if !may_wait || !is_catching_up || Instant::now() >= deadline {

@@ -52,7 +52,6 @@ pub struct SubmitArgs {
     /// Text to use as the transaction's body, instead of a file
     #[arg(long, conflicts_with = "file", allow_hyphen_values = true)]
     pub text: Option<String>,
-    /// `--dry-run` and `--yes`.
     #[command(flatten)]
     pub confirm: ConfirmArgs,
 }
@@ -68,17 +67,12 @@ impl SubmitArgs {
         self.idempotency_key.as_deref().unwrap_or_default()
     }
 
-    /// The `site` or `zone` outside of which a peer must hold the transaction; empty: any peer counts.
-    pub(super) fn outside(&self) -> &'static str {
-        self.ack.map_or("", |ack| ack.outside)
-    }
-
     /// The fields that `--ack` and `--wait` set in a submission. `timeout` shortens the wait.
     pub(super) fn to_start(&self, timeout: Option<Duration>) -> SubmitStart {
         let wait = timeout.map_or(self.wait, |timeout| timeout.min(self.wait));
         SubmitStart {
             holders: self.ack.map(|ack| ack.holders),
-            outside: self.outside().to_owned(),
+            outside: self.ack.map_or("", |ack| ack.outside).to_owned(),
             wait_ms: u32::try_from(wait.as_millis()).unwrap_or(u32::MAX),
             ..SubmitStart::default()
         }

@@ -18,22 +18,17 @@ pub(super) fn answer_timeout(client: &Client, start: &SubmitStart) -> Duration {
     client.timeout() + Duration::from_millis(wait_ms.into())
 }
 
-/// Fails unless a transaction has the holders that `--ack` requires. `outside` is `site`, `zone` or empty.
-/// The message calls the transaction `subject`, and ends with `advice`.
+/// Fails unless a transaction has the holders that `--ack` requires. The message calls the transaction
+/// `subject`, and ends with `advice`.
 pub(super) fn check_copies(
     submitted: &SubmitResponse,
-    outside: &str,
     subject: &dyn std::fmt::Display,
     advice: impl FnOnce() -> String,
 ) -> Result<(), Failure> {
-    if !outside.is_empty() && submitted.outside.is_none() {
-        return Err(Failure::TimedOut(format!(
-            "{subject} is accepted, but this peer cannot tell whether another {outside} holds it: upgrade the peer"
-        )));
-    }
     if !submitted.pending {
         return Ok(());
     }
+    let outside = submitted.outside();
     let holders = match submitted.holders {
         0 if !outside.is_empty() => {
             format!("no peers of another {outside} (those without the setting `{outside}` never count)")

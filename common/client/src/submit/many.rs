@@ -24,10 +24,10 @@ use super::readers::{confirm_readers, doubt_new_label};
 use super::records::{ExportedTransaction, RecordReader};
 use super::second_copy::Samples;
 use super::upload::{Upload, UploadCounts, UploadPlan};
-use crate::client::{Client, PeerConnector};
+use crate::client::{Client, LIST_BYTES_MAX, PeerConnector};
 use crate::meter::Meter;
 use crate::reconnect::reword;
-use crate::register_list::{LIST_BYTES_MAX, quote_name};
+use crate::register_list::quote_name;
 
 /// What the check has found in a file.
 #[derive(Default)]

@@ -2,8 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use sorcha_proto::v1::GetTransactionRequest;
-
 use super::records::Record;
 use crate::client::Client;
 use crate::register_list::quote_name;
@@ -44,8 +42,7 @@ impl Samples {
     pub(super) async fn doubt_second_copy(&self, client: &Client) -> Option<String> {
         for (register, samples) in &self.0 {
             for Sample { line, id } in samples {
-                let request = GetTransactionRequest { id: id.clone().into(), header_only: true };
-                let held = client.answer(client.node().get_transaction(request)).await;
+                let held = client.get_header(id.clone().into()).await;
                 if held.is_ok_and(|held| &held.register == register) {
                     return Some(format!(
                         "register {} has the transaction of line {line} already, and would get it a second time: name another register with --register, or import into another network",

@@ -106,7 +106,7 @@ pub(super) async fn submit_one(
         console.value(connector.output(), &submitted)?;
     }
     console.out.flush()?;
-    check_copies(&submitted, args.outside(), &id, || {
+    check_copies(&submitted, &id, || {
         let verb = console.verb(&connector.options(), &format!("holders {id}"));
         format!("replication continues, and {verb} shows its progress")
     })

@@ -275,7 +275,7 @@ impl<'a> Upload<'a> {
             return Err(describe_other_line(line, self.plan.args));
         }
         let advice = || "check the links with `status`, or give a longer --wait".to_owned();
-        check_copies(answer, self.plan.args.outside(), &format_args!("line {line}"), advice)?;
+        check_copies(answer, &format_args!("line {line}"), advice)?;
         self.counts.transactions += 1;
         self.counts.duplicates += u64::from(answer.duplicate);
         if self.counts.transactions.is_multiple_of(ANSWERS_PER_GROWTH) {

@@ -13,9 +13,8 @@ use sorcha_text::read_text_file;
 
 use super::list::add_entry;
 use super::permissions::PermissionArgs;
-use super::secrets::{SECRET_MODE, default_secrets, random_text};
+use super::secrets::{find_secrets_directory, generate_secret, write_secret};
 
-/// `application add`.
 #[derive(Debug, Args)]
 pub(in crate::cli) struct AddArgs {
     /// Directory that `application init` has created, or the file that `listen.applicationsFile` names
@@ -38,12 +37,9 @@ pub(super) fn add_application(args: &AddArgs, console: &mut Console<'_>) -> Resu
     check_name(name).map_err(Failure::Usage)?;
     let is_file = args.list.is_file();
     let list_path = if is_file { args.list.clone() } else { args.list.join(APPLICATIONS_FILE) };
-    let secrets = match &args.secrets {
-        Some(secrets) => secrets.clone(),
-        None if is_file => default_secrets(&args.list.with_extension(""))?,
-        None => default_secrets(&args.list)?,
-    };
-    let token = random_text();
+    let list_name = if is_file { args.list.with_extension("") } else { args.list.clone() };
+    let secrets = find_secrets_directory(args.secrets.as_deref(), &list_name)?;
+    let token = generate_secret();
     let fields = args.permissions.to_fields(name, &token)?;
     let list = read_text_file(&list_path).map_err(Failure::usage)?;
     let list = add_entry(&list, name, &fields)
@@ -63,8 +59,7 @@ pub(super) fn add_application(args: &AddArgs, console: &mut Console<'_>) -> Resu
         return Ok(());
     }
 
-    files::make_directory(&secrets).map_err(Failure::failed)?;
-    files::write(&token_file, format!("{token}\n").as_bytes(), SECRET_MODE).map_err(Failure::failed)?;
+    write_secret(&token_file, &token)?;
     // A token that no list has would only block the next attempt.
     rewrite(&list_path, &list).inspect_err(|_| drop(std::fs::remove_file(&token_file)))?;
     writeln!(console.out, "added application '{name}': its token is in {}", token_file.display())?;

@@ -16,7 +16,6 @@ use super::{ROOT_DAYS, check_directory, days, roots};
 /// A certificate that expires within this time is replaced (docs/operating/certificates.md).
 const RENEW_BEFORE: SignedDuration = SignedDuration::from_hours(10 * 24);
 
-/// `cert network`.
 #[derive(Debug, Args)]
 pub(crate) struct NetworkArgs {
     /// Trust domain of the CA

@@ -24,7 +24,7 @@ pub(super) fn write_certificate(
 ) -> Result<(), Failure> {
     files::make_directory(directory).map_err(Failure::failed)?;
     for warning in add_root(directory, authority).map_err(Failure::failed)? {
-        writeln!(console.err, "{}: warning: {warning}", console.program)?;
+        console.warn(&warning);
     }
     files::write(&directory.join(KEY_FILE), issued.key_pem.as_bytes(), 0o600).map_err(Failure::failed)?;
     files::write(&directory.join(CERTIFICATE_FILE), issued.cert_pem.as_bytes(), 0o644)

@@ -16,7 +16,6 @@ use sorcha_roster::{FormerMachine, Roster};
 
 use super::{ConfigArgs, running_peer};
 
-/// `audit`.
 #[derive(Debug, Clone, Args)]
 pub(in crate::cli) struct AuditArgs {
     /// List only transactions that this peer has stored since this time, for example the time of a theft

@@ -7,7 +7,6 @@ use sorcha_peer_node::members::{self, UpdateError};
 
 use super::{ConfigArgs, addresses};
 
-/// `connect`.
 #[derive(Debug, Clone, Args)]
 pub(in crate::cli) struct ConnectArgs {
     /// Address of the other peer. Use a host name if its IP address may change

@@ -96,7 +96,6 @@ impl NewPeerArgs {
     }
 }
 
-/// `init`.
 #[derive(Debug, Clone, Args)]
 pub(in crate::cli) struct InitArgs {
     /// Name of the network: lower-case letters, digits and hyphens
@@ -110,7 +109,6 @@ pub(in crate::cli) struct InitArgs {
     confirm: ConfirmArgs,
 }
 
-/// `join`.
 #[derive(Debug, Clone, Args)]
 pub(in crate::cli) struct JoinArgs {
     /// Invitation that `sorcha-peer invite` printed on another peer, or - to read it from standard input

@@ -20,7 +20,6 @@ const VALIDITY_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
 /// For asking the running peer whether a member is connected (guess).
 const ASK_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// `invite`.
 #[derive(Debug, Clone, Args)]
 pub(in crate::cli) struct InviteArgs {
     /// Name of the new peer, such as berlin

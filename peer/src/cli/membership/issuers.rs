@@ -27,7 +27,6 @@ pub(super) struct CodeArgs {
     code_file: Option<PathBuf>,
 }
 
-/// `promote`.
 #[derive(Debug, Clone, Args)]
 pub(in crate::cli) struct PromoteArgs {
     #[command(flatten)]

@@ -24,7 +24,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// From a new link until the member's roster has arrived. Peers look for new links once a second.
 const EXCHANGE_DELAY: Duration = Duration::from_secs(3);
 
-/// `readmit`.
 #[derive(Debug, Clone, Args)]
 pub(in crate::cli) struct ReadmitArgs {
     /// Name of the removed peer
@@ -105,13 +104,8 @@ async fn report_lost_roles(
 ) -> Result<(), Failure> {
     let own = &membership.config.name;
     let name = uri.peer();
-    let registers = match running_peer::ask_within(
-        &membership.config,
-        READ_TIMEOUT,
-        running_peer::read_registers,
-    )
-    .await
-    {
+    let reading = running_peer::ask_within(&membership.config, READ_TIMEOUT, running_peer::read_registers);
+    let registers = match reading.await {
         Ok(registers) => registers,
         Err(error) => {
             return Ok(writeln!(

@@ -24,7 +24,6 @@ use super::replacement::NewIdentity;
 /// Stands in the roster for the unknown holder of a root from `--trust-root`. No peer can have this name.
 const UNKNOWN_ISSUER: &str = "an earlier issuer";
 
-/// `recover`.
 #[derive(Debug, Clone, Args)]
 pub(in crate::cli) struct RecoverArgs {
     #[command(flatten)]

@@ -26,7 +26,6 @@ const DRY_RUN_TIMEOUT: Duration = Duration::from_secs(600);
 /// Transactions that the report names; `audit` lists all.
 const LISTED_MAX: usize = 20;
 
-/// `remove`.
 #[derive(Debug, Clone, Args)]
 pub(in crate::cli) struct RemoveArgs {
     /// Name of the peer to remove

@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use sorcha_cli::Failure;
 use sorcha_client::Client;
-use sorcha_client::client::TIMEOUT_DEFAULT;
-use sorcha_client::registers::LIST_BYTES_MAX;
+use sorcha_client::client::{LIST_BYTES_MAX, TIMEOUT_DEFAULT};
 use sorcha_config::Config;
-use sorcha_proto::v1::{GetRegisterRequest, ListMembersRequest, ListRegistersRequest, RegisterInfo};
+use sorcha_proto::v1::{GetRegisterRequest, ListMembersRequest, RegisterInfo};
 
 use crate::cli::config_file::readable_token_file;
 
@@ -43,7 +42,7 @@ pub(super) async fn is_connected(client: &Client, name: &str) -> Result<bool, Fa
 /// The private registers that the peer is a member of, with their histories.
 pub(super) async fn read_registers(client: &Client) -> Result<Vec<RegisterInfo>, Failure> {
     let mut node = client.node().max_decoding_message_size(LIST_BYTES_MAX);
-    let listed = client.answer(node.list_registers(ListRegistersRequest::default())).await?.registers;
+    let listed = client.list_registers().await?;
     let mut registers = Vec::new();
     for RegisterInfo { name, .. } in listed.into_iter().filter(|register| register.is_member) {
         registers.push(client.answer(node.get_register(GetRegisterRequest { name })).await?);

@@ -112,21 +112,15 @@ impl Service {
         }
         if Self::can_start() {
             // If this fails, so does the start, which says why.
-            let _failed = Command::new("systemctl").arg("daemon-reload").status();
+            run_systemctl(&["daemon-reload"]);
         }
         Ok(())
     }
 
     /// Stops the service, and returns whether it was running.
     pub(super) fn stop() -> Result<bool, Failure> {
-        let succeeds = |verb: &str| {
-            Command::new("systemctl")
-                .args([verb, "--quiet", UNIT])
-                .status()
-                .is_ok_and(|status| status.success())
-        };
-        let was_running = succeeds("is-active");
-        if succeeds("stop") {
+        let was_running = run_systemctl(&["is-active", "--quiet", UNIT]);
+        if run_systemctl(&["stop", "--quiet", UNIT]) {
             Ok(was_running)
         } else {
             Err(Failure::Failed(format!(
@@ -137,13 +131,12 @@ impl Service {
 
     /// Undoes [`Self::stop`]. `systemctl` prints its own error.
     pub(super) fn start_again() {
-        let _failed = Command::new("systemctl").args(["start", UNIT]).status();
+        run_systemctl(&["start", UNIT]);
     }
 
     /// Starts the service, now and at every boot.
     pub(super) fn start(console: &mut Console<'_>) -> Result<(), Failure> {
-        let started = Command::new("systemctl").args(["enable", "--now", "--quiet", UNIT]).status();
-        if !started.is_ok_and(|status| status.success()) {
+        if !run_systemctl(&["enable", "--now", "--quiet", UNIT]) {
             return Err(Failure::Failed(format!(
                 "the service did not start: `systemctl status {UNIT}` says why"
             )));
@@ -153,6 +146,11 @@ impl Service {
             "The peer runs, and starts with this machine. To use it without sudo, run `sudo usermod -aG sorcha $USER` and log in again."
         )?)
     }
+}
+
+/// Returns whether it has succeeded.
+fn run_systemctl(args: &[&str]) -> bool {
+    Command::new("systemctl").args(args).status().is_ok_and(|status| status.success())
 }
 
 /// Whether systemd runs the peer of the default configuration file.

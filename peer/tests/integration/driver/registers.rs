@@ -38,7 +38,7 @@ fn remove(peer: &str, force: bool) -> RegisterChange {
 }
 
 fn tls_of(peer: &TestPeer) -> Arc<TlsState> {
-    peer.node.registers().settings().tls.clone().expect("it signs")
+    peer.node.registers().settings().tls.clone()
 }
 
 async fn wait_for_orders(peer: &TestPeer, holds: impl Fn(&RegisterView) -> bool) {
