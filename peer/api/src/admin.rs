@@ -24,11 +24,8 @@ const DISK_SPACE_TIMEOUT: Duration = Duration::from_secs(1);
 /// What the handlers of the admin port need.
 #[derive(Debug, Clone)]
 pub struct AdminState {
-    /// Handle to the peer's main loop (the driver) and its store.
     pub node: NodeHandle,
-    /// For `/metrics`.
     pub metrics: Metrics,
-    /// For `/readyz`.
     pub readiness: Readiness,
 }
 

@@ -1,42 +1,53 @@
 //! The context of one request to the local API: the peer that serves it, and the rights of its caller.
 
+use std::ops::Deref;
 use std::sync::Arc;
 
+use http::Extensions;
 use sorcha_peer_node::admin_log::{Actor, Entry};
 use sorcha_peer_node::handle::NodeHandle;
-use sorcha_peer_node::members::Inheritance;
-use sorcha_peer_node::telemetry::metrics::Metrics;
-use sorcha_peer_node::telemetry::readiness::Readiness;
+use sorcha_peer_node::members::{Inheritance, RosterBackup};
 use sorcha_pki::SpiffeId;
-use tokio_util::sync::CancellationToken;
 
 use crate::auth::access::Access;
 use crate::auth::actor::RequestOrigin;
-use crate::cursor_service::driver::CursorDriver;
 use crate::error::{ApiError, ErrorKind};
-use crate::shares::Shares;
+use crate::state::LocalApi;
 
-/// What the functions behind REST and gRPC need for a request. Cheap to clone.
+/// What the functions behind REST and gRPC need for a request. It dereferences to the state that all requests
+/// share. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(crate) struct RequestContext {
-    pub(crate) node: NodeHandle,
+    api: Arc<LocalApi>,
     /// The rights of the caller.
     pub(crate) access: Access,
-    pub(crate) origin: RequestOrigin,
-    pub(crate) readiness: Readiness,
-    pub(crate) cursors: Arc<CursorDriver>,
-    /// The submissions that are not durable yet.
-    pub(crate) submissions: Shares,
+    origin: RequestOrigin,
     /// Set if the peer takes over the private registers of an earlier machine.
     pub(crate) inheritance: Option<Inheritance>,
     /// Some machine of the network belongs to a private register, which this one may not know of.
     pub(crate) has_private_registers: bool,
-    pub(crate) metrics: Metrics,
-    /// Cancelled when the peer stops, which ends all streams.
-    pub(crate) shutdown: CancellationToken,
+}
+
+impl Deref for RequestContext {
+    type Target = LocalApi;
+
+    fn deref(&self) -> &LocalApi {
+        &self.api
+    }
 }
 
 impl RequestContext {
+    /// Authentication has left the caller's rights in the request's `extensions`.
+    pub(crate) fn new(api: &Arc<LocalApi>, extensions: &Extensions) -> Self {
+        Self {
+            api: Arc::clone(api),
+            access: Access::of(extensions),
+            origin: RequestOrigin::of(extensions),
+            inheritance: api.roster.as_ref().and_then(RosterBackup::inheritance),
+            has_private_registers: api.roster.as_ref().is_some_and(RosterBackup::has_private_registers),
+        }
+    }
+
     pub(crate) fn actor(&self) -> Actor {
         self.origin.to_actor(&self.access)
     }

@@ -6,12 +6,14 @@ use axum::Json;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use prost::Message as _;
+use prost_types::{Any, Duration as Delay};
 use schemars::JsonSchema;
 use serde::Serialize;
 use sorcha_peer_core::event::{StoreFault, SubmitRefused};
 use sorcha_peer_core::types::TxId;
 use sorcha_peer_node::handle::Stopped;
 use sorcha_peer_node::registers::RegisterError;
+use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 
 /// For errors that last while the peer restarts or its disk is full. Guess.
@@ -90,7 +92,6 @@ pub(crate) type JsonResult<T> = Result<Json<T>, ApiError>;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub(crate) struct ApiError {
-    /// Sets the status codes.
     pub(crate) kind: ErrorKind,
     /// Names the value at fault and what to do.
     pub(crate) message: String,
@@ -151,29 +152,47 @@ impl ApiError {
         matches!(self.kind, ErrorKind::Misdirected | ErrorKind::Unavailable)
     }
 
-    /// For gRPC.
     pub(crate) fn status(&self) -> Status {
         let (_, code, _) = self.kind.describe();
-        let Some(after) = self.retry_after else {
-            let mut status = Status::new(code, self.message.clone());
-            if let Some(peer) = self.peer.as_ref().and_then(|peer| peer.parse().ok()) {
-                status.metadata_mut().insert("sorcha-peer", peer);
-            }
-            if let Some(id) = self.first_transaction.as_ref().and_then(|id| id.to_string().parse().ok()) {
-                status.metadata_mut().insert("sorcha-first-transaction", id);
-            }
-            if self.is_in_use {
-                status
-                    .metadata_mut()
-                    .insert("sorcha-in-use", tonic::metadata::MetadataValue::from_static("true"));
-            }
+        if let Some(after) = self.retry_after {
+            let mut status =
+                Status::with_details(code, &self.message, retry_info(code, &self.message, after));
+            // gRFC A6: clients with a retry policy wait this long.
+            status.metadata_mut().insert("grpc-retry-pushback-ms", (after.as_millis() as u64).into());
             return status;
-        };
-        let details = retry_info(code, &self.message, after);
-        let mut status = Status::with_details(code, self.message.clone(), details);
-        // gRFC A6: clients with a retry policy wait this long.
-        status.metadata_mut().insert("grpc-retry-pushback-ms", (after.as_millis() as u64).into());
+        }
+        let mut status = Status::new(code, &self.message);
+        let metadata = status.metadata_mut();
+        if let Some(peer) = self.peer.as_ref().and_then(|peer| peer.parse().ok()) {
+            metadata.insert("sorcha-peer", peer);
+        }
+        if let Some(id) = self.first_transaction.as_ref().and_then(|id| id.to_string().parse().ok()) {
+            metadata.insert("sorcha-first-transaction", id);
+        }
+        if self.is_in_use {
+            metadata.insert("sorcha-in-use", MetadataValue::from_static("true"));
+        }
         status
+    }
+
+    /// The response in the protocol of the request with these headers.
+    pub(crate) fn into_response_for(self, request: &HeaderMap) -> Response {
+        if is_grpc(request) { self.status().into_http() } else { self.into_response() }
+    }
+
+    /// As a problem in JSON.
+    pub(crate) fn problem(&self) -> serde_json::Value {
+        let (status, _, title) = self.kind.describe();
+        let problem = Problem {
+            title,
+            status,
+            detail: &self.message,
+            field: self.field,
+            peer: self.peer.as_deref(),
+            is_in_use: self.is_in_use,
+            first_transaction: self.first_transaction.as_ref().map(ToString::to_string),
+        };
+        serde_json::to_value(problem).expect("a problem has only text and numbers")
     }
 }
 
@@ -258,29 +277,11 @@ struct RpcStatus {
     details: Vec<Any>,
 }
 
-/// `google.protobuf.Any`.
-#[derive(Clone, PartialEq, prost::Message)]
-struct Any {
-    #[prost(string, tag = "1")]
-    type_url: String,
-    #[prost(bytes = "vec", tag = "2")]
-    value: Vec<u8>,
-}
-
 /// `google.rpc.RetryInfo`.
 #[derive(Clone, PartialEq, prost::Message)]
 struct RetryInfo {
     #[prost(message, optional, tag = "1")]
     retry_delay: Option<Delay>,
-}
-
-/// `google.protobuf.Duration`.
-#[derive(Clone, PartialEq, prost::Message)]
-struct Delay {
-    #[prost(int64, tag = "1")]
-    seconds: i64,
-    #[prost(int32, tag = "2")]
-    nanos: i32,
 }
 
 /// Encodes when to retry as gRPC libraries expect it.
@@ -311,28 +312,6 @@ pub(crate) struct Problem<'a> {
     #[serde(rename = "firstTransaction", skip_serializing_if = "Option::is_none")]
     #[schemars(with = "String")]
     first_transaction: Option<String>,
-}
-
-impl ApiError {
-    /// The response in the protocol of the request with these headers.
-    pub(crate) fn into_response_for(self, request: &HeaderMap) -> Response {
-        if is_grpc(request) { self.status().into_http() } else { self.into_response() }
-    }
-
-    /// As a problem in JSON.
-    pub(crate) fn problem(&self) -> serde_json::Value {
-        let (status, _, title) = self.kind.describe();
-        let problem = Problem {
-            title,
-            status,
-            detail: &self.message,
-            field: self.field,
-            peer: self.peer.as_deref(),
-            is_in_use: self.is_in_use,
-            first_transaction: self.first_transaction.as_ref().map(ToString::to_string),
-        };
-        serde_json::to_value(problem).expect("a problem has only text and numbers")
-    }
 }
 
 pub(crate) fn is_grpc(headers: &HeaderMap) -> bool {

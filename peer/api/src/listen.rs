@@ -15,12 +15,12 @@ use axum::serve::IncomingStream;
 use http::Extensions;
 use parking_lot::Mutex;
 use sorcha_config::ApiAddress;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
+use tokio::io::{AsyncRead, Join, ReadBuf};
+use tokio::net::{TcpListener, UnixListener, UnixStream, tcp, unix};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::either::Either;
 
-use crate::shares::{HeldShare, Shares};
+use crate::shares::{HeldShare, Resource, Shares};
 
 /// Connections to one API at a time; more wait in the kernel's backlog. Guess: far more than the applications
 /// of one machine need.
@@ -28,25 +28,17 @@ pub const CONNECTIONS_MAX: usize = 1_024;
 /// Read and write for owner and group.
 const SOCKET_MODE: u32 = 0o660;
 /// Pause after a failed accept, for example because file descriptors ran out.
-pub(crate) const ACCEPT_RETRY: Duration = Duration::from_secs(1);
+const ACCEPT_RETRY: Duration = Duration::from_secs(1);
 
 /// The listener could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum BindError {
     /// Another program listens there.
     #[error("{address} is in use: stop the process that listens there, or choose another address")]
-    InUse {
-        /// As configured.
-        address: String,
-    },
+    InUse { address: String },
     /// Any other error.
     #[error("cannot listen at {address}: {source}")]
-    Io {
-        /// As configured.
-        address: String,
-        /// From the operating system.
-        source: io::Error,
-    },
+    Io { address: String, source: io::Error },
 }
 
 impl BindError {
@@ -100,7 +92,7 @@ impl Listener {
     /// Accepts as many connections again, as the reserve of the returned shares.
     pub(crate) fn add_reserve(&self) -> Shares {
         self.slots.add_permits(CONNECTIONS_MAX);
-        Shares::new(CONNECTIONS_MAX)
+        Shares::new(Resource::LocalConnections, CONNECTIONS_MAX)
     }
 
     /// The address, with the real port if port 0 was requested.
@@ -164,16 +156,6 @@ pub(crate) enum RemoteEnd {
     Unknown,
 }
 
-impl RemoteEnd {
-    fn of(stream: &Either<TcpStream, UnixStream>) -> Self {
-        let found = match stream {
-            Either::Left(tcp) => tcp.peer_addr().map(|address| Self::Address(address.ip().to_canonical())),
-            Either::Right(unix) => unix.peer_cred().map(|credentials| Self::User(credentials.uid())),
-        };
-        found.unwrap_or_default()
-    }
-}
-
 /// What the requests of one connection share.
 #[derive(Debug, Clone)]
 pub(crate) struct ConnectionInfo {
@@ -192,47 +174,68 @@ pub(crate) struct ConnectionState {
 
 impl Connected<IncomingStream<'_, Listener>> for ConnectionInfo {
     fn connect_info(stream: IncomingStream<'_, Listener>) -> Self {
-        Self {
-            caller: *stream.remote_addr(),
-            remote: RemoteEnd::of(&stream.io().stream),
-            state: Arc::clone(&stream.io().state),
+        stream.io().reader().info.clone()
+    }
+}
+
+type ReadHalf = Either<tcp::OwnedReadHalf, unix::OwnedReadHalf>;
+type WriteHalf = Either<tcp::OwnedWriteHalf, unix::OwnedWriteHalf>;
+
+impl Socket {
+    async fn accept(&self) -> io::Result<(ReadHalf, WriteHalf, Caller, RemoteEnd)> {
+        match self {
+            Self::Tcp(listener) => {
+                let (stream, from) = listener.accept().await?;
+                // Sends small answers at once. If this fails they are only delayed.
+                let _ = stream.set_nodelay(true);
+                let is_here = stream.local_addr().is_ok_and(|to| is_within_machine(from, to));
+                let caller = if is_here { Caller::Local } else { Caller::Remote };
+                let (read, write) = stream.into_split();
+                Ok((
+                    Either::Left(read),
+                    Either::Left(write),
+                    caller,
+                    RemoteEnd::Address(from.ip().to_canonical()),
+                ))
+            }
+            Self::Unix { listener, .. } => {
+                let (stream, _) = listener.accept().await?;
+                let remote =
+                    stream.peer_cred().map_or_default(|credentials| RemoteEnd::User(credentials.uid()));
+                let (read, write) = stream.into_split();
+                Ok((Either::Right(read), Either::Right(write), Caller::Local, remote))
+            }
         }
     }
 }
 
 impl axum::serve::Listener for Listener {
-    type Io = Connection;
-    type Addr = Caller;
+    type Io = Join<ConnectionReader, WriteHalf>;
+    type Addr = ();
 
-    async fn accept(&mut self) -> (Connection, Caller) {
+    async fn accept(&mut self) -> (Self::Io, ()) {
         let slot = Arc::clone(&self.slots).acquire_owned().await.expect("the semaphore is never closed");
-        loop {
-            let accepted = match &self.socket {
-                Socket::Tcp(listener) => listener.accept().await.map(|(stream, from)| {
-                    // Sends small answers at once. If this fails they are only delayed.
-                    let _ = stream.set_nodelay(true);
-                    let is_here = stream.local_addr().is_ok_and(|to| is_within_machine(from, to));
-                    (Either::Left(stream), if is_here { Caller::Local } else { Caller::Remote })
-                }),
-                Socket::Unix { listener, .. } => {
-                    listener.accept().await.map(|(stream, _)| (Either::Right(stream), Caller::Local))
-                }
-            };
-            match accepted {
-                Ok((stream, caller)) => {
-                    return (Connection { stream, state: Arc::default(), _slot: slot }, caller);
-                }
-                Err(error) => {
-                    tracing::warn!(%error, "a connection to an API could not be accepted");
-                    tokio::time::sleep(ACCEPT_RETRY).await;
-                }
-            }
-        }
+        let (half, write, caller, remote) = accept_with_retries("an API", || self.socket.accept()).await;
+        let info = ConnectionInfo { caller, remote, state: Arc::default() };
+        (tokio::io::join(ConnectionReader { half, info, _slot: slot }, write), ())
     }
 
-    /// Unused: see [`Listener::bound_address`].
-    fn local_addr(&self) -> io::Result<Caller> {
-        Ok(Caller::Local)
+    fn local_addr(&self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Repeats `accept` until it succeeds. `port` names the listener in the log.
+pub(crate) async fn accept_with_retries<T, F: Future<Output = io::Result<T>>>(
+    port: &str,
+    accept: impl Fn() -> F,
+) -> T {
+    loop {
+        match accept().await {
+            Ok(accepted) => return accepted,
+            Err(error) => tracing::warn!(%error, "a connection to {port} could not be accepted"),
+        }
+        tokio::time::sleep(ACCEPT_RETRY).await;
     }
 }
 
@@ -242,51 +245,24 @@ fn is_within_machine(from: SocketAddr, to: SocketAddr) -> bool {
     [from, to].iter().all(|address| address.ip().to_canonical().is_loopback())
 }
 
-/// A connection, with its permit among `CONNECTIONS_MAX`.
+/// The reading half of a connection, with the connection's permit among `CONNECTIONS_MAX`.
 #[derive(Debug)]
-pub struct Connection {
-    stream: Either<TcpStream, UnixStream>,
-    state: Arc<ConnectionState>,
+pub struct ConnectionReader {
+    half: ReadHalf,
+    info: ConnectionInfo,
     _slot: OwnedSemaphorePermit,
 }
 
-impl AsyncRead for Connection {
+impl AsyncRead for ConnectionReader {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if self.state.is_closing.load(Ordering::Relaxed) {
+        if self.info.state.is_closing.load(Ordering::Relaxed) {
             return Poll::Ready(Ok(()));
         }
-        Pin::new(&mut self.stream).poll_read(cx, into)
-    }
-}
-
-impl AsyncWrite for Connection {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(cx, data)
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        parts: &[io::IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write_vectored(cx, parts)
-    }
-
-    /// So that HTTP writes the head and the data of a frame with one system call.
-    fn is_write_vectored(&self) -> bool {
-        true
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(cx)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(cx)
+        Pin::new(&mut self.half).poll_read(cx, into)
     }
 }
 

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use http::Extensions;
+use sorcha_peer_cursors::SUBSCRIPTIONS_MAX;
 use sorcha_peer_net::transport::Transport;
 use sorcha_peer_node::handle::NodeHandle;
 use sorcha_peer_node::members::RosterBackup;
@@ -12,19 +12,18 @@ use sorcha_peer_node::presence::reports::Reports;
 use sorcha_peer_node::telemetry::metrics::Metrics;
 use sorcha_peer_node::telemetry::readiness::Readiness;
 use sorcha_tasks::spawn_essential;
+use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
-use crate::auth::access::Access;
-use crate::auth::actor::RequestOrigin;
-use crate::context::RequestContext;
 use crate::cursor_service::driver::CursorDriver;
 use crate::cursor_service::keepers;
 use crate::mutes::Mutes;
-use crate::publish::ack_level::HolderWaits;
+use crate::publish::ack_level::WAITING_MAX;
 use crate::publish::body_budget::BodyBudget;
-use crate::shares::Shares;
-use crate::subscribe::stream_slots::StreamSlots;
-use crate::transactions::search::SearchQueue;
+use crate::shares::{Resource, Shares};
+
+/// Steps of searches that may run or wait, so that none waits for more than a few seconds.
+const SEARCH_STEPS_MAX: usize = 16;
 
 /// State of the local API, which the dashboard shares. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -39,13 +38,16 @@ pub struct LocalApi {
     pub(crate) custom_address: Option<String>,
     pub(crate) partners: Partners,
     pub(crate) body_budget: BodyBudget,
-    submissions: Shares,
-    pub(crate) holder_waits: HolderWaits,
-    pub(crate) streams: Arc<StreamSlots>,
-    pub(crate) searches: SearchQueue,
+    pub(crate) submissions: Shares,
+    pub(crate) holder_waits: Shares,
+    pub(crate) streams: Shares,
+    pub(crate) searches: Shares,
+    /// Locked while a step of a search runs, so that all searches together take at most one processor.
+    pub(crate) search_turn: Arc<Mutex<()>>,
     pub(crate) cursors: Arc<CursorDriver>,
     pub(crate) mutes: Arc<Mutes>,
     pub(crate) metrics: Metrics,
+    /// Cancelled when the peer stops, which ends all streams.
     pub(crate) shutdown: CancellationToken,
 }
 
@@ -68,10 +70,11 @@ impl LocalApi {
             custom_address: None,
             partners: Partners::default(),
             body_budget,
-            submissions: Shares::new(limits.submissions_max),
-            holder_waits: HolderWaits::default(),
-            streams: Arc::default(),
-            searches: SearchQueue::default(),
+            submissions: Shares::new(Resource::Submissions, limits.submissions_max),
+            holder_waits: Shares::new(Resource::HolderWaits, WAITING_MAX),
+            streams: Shares::new(Resource::Streams, SUBSCRIPTIONS_MAX),
+            searches: Shares::new(Resource::Searches, SEARCH_STEPS_MAX),
+            search_turn: Arc::default(),
             shutdown,
         }
     }
@@ -118,22 +121,5 @@ impl LocalApi {
     /// stops.
     pub async fn keep_cursors(self, transport: Transport) {
         self.shutdown.run_until_cancelled(keepers::connect(&self.cursors, transport)).await;
-    }
-
-    /// The context of the request with these extensions, in which authentication has left the caller's
-    /// rights.
-    pub(crate) fn context(&self, extensions: &Extensions) -> RequestContext {
-        RequestContext {
-            node: self.node.clone(),
-            access: Access::of(extensions),
-            origin: RequestOrigin::of(extensions),
-            readiness: self.readiness.clone(),
-            cursors: Arc::clone(&self.cursors),
-            submissions: self.submissions.clone(),
-            inheritance: self.roster.as_ref().and_then(RosterBackup::inheritance),
-            has_private_registers: self.roster.as_ref().is_some_and(RosterBackup::has_private_registers),
-            metrics: self.metrics.clone(),
-            shutdown: self.shutdown.clone(),
-        }
     }
 }

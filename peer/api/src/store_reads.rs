@@ -61,14 +61,12 @@ pub(crate) struct BodyReader {
 }
 
 impl BodyReader {
-    /// Starts before the first byte.
     pub(crate) fn new(store: Store, stored: &StoredTransaction) -> Self {
         let id = stored.envelope.id();
         let body_bytes = stored.envelope.header().body_bytes;
         Self { store, id, read_bytes: 0, body_bytes }
     }
 
-    /// Whether the whole body was read.
     pub(crate) fn is_complete(&self) -> bool {
         self.read_bytes >= self.body_bytes
     }

@@ -47,9 +47,7 @@ impl ApiListeners {
         let (local, local_address) = bind("listen.api", &config.listen.api).await?;
         let (admin, admin_address) = bind("listen.admin", &ApiAddress::Tcp(config.listen.admin)).await?;
         let applications = config.listen.applications.zip(config.listen.applications_directory.clone());
-        let applications = applications.map(|(address, directory)| {
-            ApplicationPort::bind(address, directory, config.limits.submissions_max)
-        });
+        let applications = applications.map(|(address, directory)| ApplicationPort::bind(address, directory));
         let applications = applications
             .transpose()
             .map_err(|error| RunError::Machine(format!("listen.applications: {error}")))?;

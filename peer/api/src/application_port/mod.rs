@@ -29,11 +29,11 @@ use self::anonymous::AnonymousConnections;
 use self::connection::ConnectionServer;
 use self::reload::Reloader;
 use self::request::RequestHandler;
-use crate::auth::quota::{Resource, ResourcePool};
+use crate::auth::grant::ApplicationSource;
 use crate::auth::throttle::Throttle;
-use crate::listen::{ACCEPT_RETRY, BindError};
-use crate::publish::ack_level::WAITING_MAX;
+use crate::listen::{BindError, accept_with_retries};
 use crate::server::SHUTDOWN_TIMEOUT;
+use crate::shares::{Resource, Shares};
 use crate::state::LocalApi;
 use crate::{grpc, rest};
 
@@ -45,9 +45,9 @@ pub(crate) struct PortLimits {
     /// Time for the handshake and the first request with a valid token.
     pub(crate) authentication_timeout: Duration,
     /// Connections of all applications.
-    pub(crate) connections: u64,
+    pub(crate) connections: usize,
     /// Requests in progress of all applications.
-    pub(crate) requests: u64,
+    pub(crate) requests: usize,
 }
 
 /// Guesses: hundreds of pods with several connections each, and a handshake over a line that loses packets.
@@ -59,7 +59,7 @@ const LIMITS: PortLimits = PortLimits {
 };
 
 /// Connections to the port at a time.
-pub const CONNECTIONS_MAX: u64 = LIMITS.connections + LIMITS.anonymous_connections as u64;
+pub const CONNECTIONS_MAX: u64 = (LIMITS.connections + LIMITS.anonymous_connections) as u64;
 
 /// The open port.
 #[derive(Debug)]
@@ -67,23 +67,15 @@ pub struct ApplicationPort {
     listener: TcpListener,
     address: SocketAddr,
     directory: PathBuf,
-    submissions_max: usize,
     pub(crate) limits: PortLimits,
 }
 
 impl ApplicationPort {
-    /// Opens the port. The files of `directory` need not exist yet. `submissions_max` is
-    /// `limits.submissionsMax`.
-    pub fn bind(address: SocketAddr, directory: PathBuf, submissions_max: usize) -> Result<Self, BindError> {
+    /// Opens the port. The files of `directory` need not exist yet.
+    pub fn bind(address: SocketAddr, directory: PathBuf) -> Result<Self, BindError> {
         let failed = |source| BindError::new(address.to_string(), source);
         let listener = sorcha_web::listen::listen(address).map_err(failed)?;
-        Ok(Self {
-            address: listener.local_addr().map_err(failed)?,
-            listener,
-            directory,
-            submissions_max,
-            limits: LIMITS,
-        })
+        Ok(Self { address: listener.local_addr().map_err(failed)?, listener, directory, limits: LIMITS })
     }
 
     /// The address, with the real port if port 0 was requested.
@@ -94,41 +86,31 @@ impl ApplicationPort {
     /// Serves until the peer stops. Then returns when the connections are closed, or after
     /// `SHUTDOWN_TIMEOUT`.
     pub async fn serve(self, api: LocalApi) {
-        let Self { listener, directory, submissions_max, limits, .. } = self;
-        let shutdown = api.shutdown.clone();
-        let metrics = api.metrics.clone();
-        let pool = Arc::new(resource_pool(&api, submissions_max, limits));
-        let mut reloader = Reloader::new(directory, api.node.clone(), metrics.clone(), pool);
+        let Self { listener, directory, limits, .. } = self;
+        let mut reloader = Reloader::new(directory, api.node.clone(), api.metrics.clone());
         reloader.reload().await;
 
         let health = HealthReporter::default();
         grpc::report_serving(&health).await;
-        let body_bytes_max = api.node.transactions().settings().limits.body_bytes_max;
-        let cursors = Arc::clone(&api.cursors);
-        let problems = api.node.problems().clone();
-        // `with_state` makes the services of the routes now, and not for each request.
-        let routes = grpc::router(api.clone(), &health).merge(rest::router(api)).with_state(());
-        let requests = RequestHandler::new(
-            routes,
-            reloader.tables(),
-            metrics.clone(),
-            cursors,
-            problems,
-            body_bytes_max,
-        );
+        let handler = RequestHandler {
+            // `with_state` makes the services of the routes now, and not for each request.
+            routes: grpc::router(api.clone(), &health).merge(rest::router(api.clone())).with_state(()),
+            applications: ApplicationSource::Port(reloader.tables.clone()),
+            connections: Shares::new(Resource::PortConnections, limits.connections),
+            requests: Shares::new(Resource::PortRequests, limits.requests),
+            api: api.clone(),
+        };
         let server = Arc::new(ConnectionServer {
-            requests,
-            certificate: reloader.certificate(),
-            tables: reloader.tables().subscribe(),
+            handler,
+            certificate: reloader.certificate.subscribe(),
+            tables: reloader.tables.subscribe(),
             handshakes: Throttle::default(),
             authentication_timeout: limits.authentication_timeout,
-            metrics,
-            shutdown: shutdown.clone(),
         });
 
         let mut connections = JoinSet::new();
         tokio::select! {
-            () = shutdown.cancelled() => {}
+            () = api.shutdown.cancelled() => {}
             () = reloader.run() => {}
             () = accept(listener, &server, limits, &mut connections) => {}
         }
@@ -137,18 +119,6 @@ impl ApplicationPort {
         // Dropping the set ends the rest.
         let _late = tokio::time::timeout(SHUTDOWN_TIMEOUT, closed).await;
     }
-}
-
-/// The applications never take all of a bound of the peer, so callers of the local API find room too.
-fn resource_pool(api: &LocalApi, submissions_max: usize, limits: PortLimits) -> ResourcePool {
-    let configured = api.node.transactions().settings().limits;
-    ResourcePool::new(|resource| match resource {
-        Resource::Connections => limits.connections,
-        Resource::Requests => limits.requests,
-        Resource::Submissions => submissions_max as u64,
-        Resource::BodyBytes => configured.submit_bytes_max.max(configured.body_bytes_max),
-        Resource::HolderWaits => WAITING_MAX as u64,
-    })
 }
 
 /// Never returns. It accepts at any load, because a connection in the kernel's backlog would wait behind
@@ -161,15 +131,8 @@ async fn accept(
 ) {
     let anonymous = Arc::new(AnonymousConnections::new(limits.anonymous_connections));
     loop {
-        match listener.accept().await {
-            Ok((stream, from)) => {
-                connections.spawn(Arc::clone(server).serve(stream, anonymous.add(from.ip())));
-            }
-            Err(error) => {
-                tracing::warn!(%error, "a connection to the port for applications could not be accepted");
-                tokio::time::sleep(ACCEPT_RETRY).await;
-            }
-        }
+        let (stream, from) = accept_with_retries("the port for applications", || listener.accept()).await;
+        connections.spawn(Arc::clone(server).serve(stream, anonymous.add(from.ip())));
         while connections.try_join_next().is_some() {}
     }
 }

@@ -12,7 +12,6 @@ use tokio::sync::watch;
 use super::directory::{APPLICATIONS_FILE, CertificateFiles, PortCertificate, serving_peers};
 use crate::auth::application_table::ApplicationTable;
 use crate::auth::applications::{ApplicationList, ParsedFile};
-use crate::auth::quota::ResourcePool;
 use crate::auth::rights_log::RightsLog;
 
 /// With this, a change counts within a second.
@@ -31,23 +30,18 @@ pub(super) struct Reloader {
     directory: PathBuf,
     node: NodeHandle,
     metrics: Metrics,
-    pool: Arc<ResourcePool>,
     watcher: FileWatcher<DirectoryContent>,
     applied: Option<DirectoryContent>,
-    certificate: watch::Sender<Option<PortCertificate>>,
+    /// The last good certificate.
+    pub(super) certificate: watch::Sender<Option<PortCertificate>>,
     /// Why the certificate in the directory is not the one in use.
     load_error: Option<String>,
-    tables: watch::Sender<Arc<ApplicationTable>>,
+    pub(super) tables: watch::Sender<Arc<ApplicationTable>>,
     rights_log: RightsLog,
 }
 
 impl Reloader {
-    pub(super) fn new(
-        directory: PathBuf,
-        node: NodeHandle,
-        metrics: Metrics,
-        pool: Arc<ResourcePool>,
-    ) -> Self {
+    pub(super) fn new(directory: PathBuf, node: NodeHandle, metrics: Metrics) -> Self {
         let certificate = watch::Sender::new(None);
         let tables = watch::Sender::new(Arc::default());
         let rights_log = RightsLog::open(node.admin_log(), APPLICATIONS_FILE);
@@ -61,7 +55,6 @@ impl Reloader {
             directory,
             node,
             metrics,
-            pool,
             watcher,
             applied: None,
             certificate,
@@ -69,15 +62,6 @@ impl Reloader {
             rights_log,
             tables,
         }
-    }
-
-    /// The last good certificate.
-    pub(super) fn certificate(&self) -> watch::Receiver<Option<PortCertificate>> {
-        self.certificate.subscribe()
-    }
-
-    pub(super) fn tables(&self) -> watch::Sender<Arc<ApplicationTable>> {
-        self.tables.clone()
     }
 
     /// Never returns.
@@ -172,7 +156,7 @@ impl Reloader {
         self.node.serving().set_peers(serving.clone());
         self.metrics
             .set_applications(list.entries.iter().map(|entry| entry.application.name.clone()).collect());
-        let table = self.tables.borrow().successor(list, Some(&self.pool)).with_serving_peers(serving);
+        let table = self.tables.borrow().successor(list).with_serving_peers(serving);
         self.node.serving().port.send_modify(|port| {
             port.settings_hash = table.settings_hash();
             port.differing.clear();

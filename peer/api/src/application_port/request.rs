@@ -10,24 +10,21 @@ use axum::response::Response;
 use http::{HeaderMap, HeaderValue, StatusCode, Version, header};
 use http_body_util::BodyExt as _;
 use sorcha_peer_net::unread_body::{discard_after, discard_after_in_any_version};
-use sorcha_peer_node::handle::ProblemBoard;
-use sorcha_peer_node::telemetry::metrics::{Metrics, RequestResult};
+use sorcha_peer_node::telemetry::metrics::RequestResult;
 use sorcha_problems::{Code as ProblemCode, Problem, Severity};
 use sorcha_text::clean_token;
-use tokio::sync::watch;
 use tonic::{Code, Status};
 use tower::Service as _;
 
 use super::session::Session;
 use crate::auth::access::Access;
-use crate::auth::application_table::ApplicationTable;
 use crate::auth::grant::{ApplicationSource, Grant};
-use crate::auth::quota::Resource;
 use crate::auth::refusal::TokenRefusal;
 use crate::auth::token::{INGEST_PATH, bearer_token, presented_token};
-use crate::cursor_service::driver::CursorDriver;
 use crate::error::{ApiError, is_grpc};
 use crate::grpc::permissions;
+use crate::shares::Shares;
+use crate::state::LocalApi;
 
 /// Bytes of a body without a valid token that are discarded, so that a client that sends before it reads gets
 /// its refusal. Guess: most bodies are smaller.
@@ -36,37 +33,23 @@ const ANONYMOUS_DISCARDED_BYTES_MAX: u64 = 1024 * 1024;
 /// Answers the requests of all connections.
 #[derive(Debug)]
 pub(super) struct RequestHandler {
-    routes: Router,
-    applications: ApplicationSource,
-    metrics: Metrics,
-    cursors: Arc<CursorDriver>,
-    problems: ProblemBoard,
-    /// Bytes of an application's refused body that are discarded.
-    discarded_bytes_max: u64,
+    pub(super) api: LocalApi,
+    pub(super) routes: Router,
+    pub(super) applications: ApplicationSource,
+    pub(super) connections: Shares,
+    pub(super) requests: Shares,
 }
 
 impl RequestHandler {
-    pub(super) fn new(
-        routes: Router,
-        tables: watch::Sender<Arc<ApplicationTable>>,
-        metrics: Metrics,
-        cursors: Arc<CursorDriver>,
-        problems: ProblemBoard,
-        body_bytes_max: u64,
-    ) -> Self {
-        // A body that is somewhat too large gets its refusal too.
-        let discarded_bytes_max = (2 * body_bytes_max).max(ANONYMOUS_DISCARDED_BYTES_MAX);
-        let applications = ApplicationSource::Port(tables);
-        Self { routes, applications, metrics, cursors, problems, discarded_bytes_max }
-    }
-
     pub(super) async fn respond(&self, session: &Session, request: Request) -> Response {
         let is_http1 = request.version() <= Version::HTTP_11;
         let is_ingest = request.uri().path() == INGEST_PATH;
         let mut response = match self.authenticate(session, request.headers(), is_ingest).await {
             Ok(grant) => {
                 let answer = |request| self.respond_to_application(Arc::new(grant), request);
-                discard_unread(self.discarded_bytes_max, request, answer).await
+                // A body that is somewhat too large gets its refusal too.
+                let bytes_max = 2 * self.api.node.transactions().settings().limits.body_bytes_max;
+                discard_unread(bytes_max.max(ANONYMOUS_DISCARDED_BYTES_MAX), request, answer).await
             }
             Err(error) => {
                 if is_http1 {
@@ -104,20 +87,22 @@ impl RequestHandler {
             token => self.applications.authenticate(token, &session.signature_turn).await,
         };
         let grant = grant.inspect_err(|refusal| {
-            self.metrics.count_port_refusal(refusal.reason());
+            self.api.metrics.count_port_refusal(refusal.reason());
             session.count_refusal();
         })?;
-        session.assign_to(&grant.caller, &self.metrics).inspect_err(|_| {
-            self.metrics.count_request(&grant.caller.application.name, RequestResult::Limited);
+        let name = &grant.caller.application.name;
+        session.assign_to(name, &self.connections, &self.api.metrics).inspect_err(|_| {
+            self.api.metrics.count_request(name, RequestResult::Limited);
         })?;
         Ok(grant)
     }
 
     async fn respond_to_application(&self, grant: Arc<Grant>, mut request: Request) -> Response {
-        request.extensions_mut().insert(Access::Application(Arc::clone(&grant)));
+        let access = Access::Application(Arc::clone(&grant));
+        let owner = access.share_owner();
+        request.extensions_mut().insert(access);
         let is_for_cursor = request.uri().path().starts_with("/v1/cursors");
-        let share =
-            permissions::check(&request).and_then(|()| grant.caller.quota.reserve(Resource::Requests, 1));
+        let share = permissions::check(&request).and_then(|()| self.requests.take(owner));
         let mut response = match share {
             Ok(share) => {
                 // A router is always ready.
@@ -131,9 +116,9 @@ impl RequestHandler {
             }
             Err(error) => refuse(error, request.headers()),
         };
-        self.metrics.count_request(&grant.caller.application.name, result_of(&response));
+        self.api.metrics.count_request(&grant.caller.application.name, result_of(&response));
         // A linked peer keeps its cursors, so the other peers would only send a consumer back.
-        if self.cursors.is_cut_off() || (!is_for_cursor && self.is_distrusted()) {
+        if self.api.cursors.is_cut_off() || (!is_for_cursor && self.is_distrusted()) {
             response.headers_mut().insert("sorcha-alone", HeaderValue::from_static("true"));
         }
         response
@@ -146,7 +131,7 @@ impl RequestHandler {
             problem.is(ProblemCode::CertificateInvalid)
                 || (problem.is(ProblemCode::ClockWrong) && problem.severity == Severity::Error)
         };
-        self.problems.latest().is_some_and(|problems| problems.iter().any(is_cause))
+        self.api.node.problems().latest().is_some_and(|problems| problems.iter().any(is_cause))
     }
 }
 

@@ -11,14 +11,13 @@ use std::task::{Context, Poll, ready};
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 use sorcha_peer_node::telemetry::metrics::{Metrics, OpenConnection};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
+use tokio::io::{AsyncRead, ReadBuf};
+use tokio::net::tcp::OwnedReadHalf;
 use tokio_util::sync::CancellationToken;
 
 use super::anonymous::AnonymousSlot;
-use crate::auth::application_table::Authenticated;
-use crate::auth::quota::{Reservation, Resource};
 use crate::error::ApiError;
+use crate::shares::{HeldShare, ShareOwner, Shares};
 
 /// Bytes that are read before a valid token: a handshake and the heads of requests. HTTP/2 would buffer a
 /// megabyte of bodies otherwise.
@@ -47,7 +46,7 @@ pub(super) struct Session {
 #[derive(Debug)]
 struct ConnectionOwner {
     application: String,
-    _share: Reservation,
+    _share: HeldShare,
     _counted: OpenConnection,
 }
 
@@ -70,18 +69,24 @@ impl Session {
         self.owner.get().map(|owner| owner.application.as_str())
     }
 
-    /// Counts an anonymous connection for the caller's application. Fails, and closes the connection, if that
-    /// has its share already.
-    pub(super) fn assign_to(&self, caller: &Authenticated, metrics: &Metrics) -> Result<(), ApiError> {
+    /// Counts an anonymous connection for an application. Fails, and closes the connection, if the
+    /// application has its share already.
+    pub(super) fn assign_to(
+        &self,
+        application: &str,
+        connections: &Shares,
+        metrics: &Metrics,
+    ) -> Result<(), ApiError> {
         if self.owner.get().is_some() {
             return Ok(());
         }
         let mut anonymous = self.anonymous.lock();
         if anonymous.is_some() {
-            let share =
-                caller.quota.reserve(Resource::Connections, 1).inspect_err(|_| self.closing.cancel())?;
+            let share = connections
+                .take(ShareOwner::PortApplication(application.to_owned()))
+                .inspect_err(|_| self.closing.cancel())?;
             self.owner.get_or_init(|| ConnectionOwner {
-                application: caller.application.name.clone(),
+                application: application.to_owned(),
                 _share: share,
                 _counted: metrics.count_connection(),
             });
@@ -109,16 +114,16 @@ impl Session {
     }
 }
 
-/// A socket that is not read beyond what its session allows.
+/// The reading half of a socket, which is not read beyond what its session allows.
 #[derive(Debug)]
-pub(super) struct MeteredStream {
-    pub(super) stream: TcpStream,
+pub(super) struct MeteredReader {
+    pub(super) half: OwnedReadHalf,
     pub(super) session: Arc<Session>,
 }
 
-impl AsyncRead for MeteredStream {
+impl AsyncRead for MeteredReader {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let Self { stream, session } = self.get_mut();
+        let Self { half, session } = self.get_mut();
         if !session.may_read() {
             session.reader.register(cx.waker());
             if !session.may_read() {
@@ -126,34 +131,8 @@ impl AsyncRead for MeteredStream {
             }
         }
         let before = into.filled().len();
-        ready!(Pin::new(stream).poll_read(cx, into))?;
+        ready!(Pin::new(half).poll_read(cx, into))?;
         session.readable_bytes.fetch_sub((into.filled().len() - before) as i64, Relaxed);
         Poll::Ready(Ok(()))
-    }
-}
-
-impl AsyncWrite for MeteredStream {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(cx, data)
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        parts: &[io::IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write_vectored(cx, parts)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        true
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(cx)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(cx)
     }
 }

@@ -1,9 +1,7 @@
 //! What the caller of a request may do: which routes and methods, which registers, and whose cursors and
 //! idempotency keys it uses.
 //!
-//! Authentication finds the `Access` of a request from its token, and the handlers check it. An application
-//! is an entry of `listen.applicationsFile` or of the port for applications, with the registers (named series
-//! of transactions) that it may read and write.
+//! Authentication finds the `Access` of a request from its token, and the handlers check it.
 
 use std::sync::Arc;
 
@@ -19,7 +17,6 @@ use sorcha_text::excerpt;
 
 use crate::auth::applications::Application;
 use crate::auth::grant::Grant;
-use crate::auth::quota::{Reservation, Resource};
 use crate::error::{ApiError, ErrorKind};
 use crate::shares::ShareOwner;
 
@@ -183,14 +180,10 @@ impl Access {
         ))
     }
 
-    /// Takes a part of the application's share of a resource. Other callers have no share, and get `None`.
-    pub(crate) fn reserve(&self, resource: Resource, amount: u64) -> Result<Option<Reservation>, ApiError> {
-        self.grant().map(|grant| grant.caller.quota.reserve(resource, amount)).transpose()
-    }
-
     /// Counts a submission against the application's `submissionsPerSecond`.
     pub(crate) fn admit_submission(&self) -> Result<(), ApiError> {
-        self.grant().map_or(Ok(()), |grant| grant.caller.quota.admit_submission())
+        let Some(grant) = self.grant() else { return Ok(()) };
+        grant.caller.quota.admit_submission(&grant.caller.application.name, grant.listed_in())
     }
 
     /// Counts further submissions of an admitted request, even beyond the application's

@@ -9,7 +9,7 @@ use sorcha_peer_core::shared_key::SharedKey;
 use sorcha_peer_cursors::failover::ServingPeers;
 
 use crate::auth::applications::{Application, ApplicationList, Credential};
-use crate::auth::quota::{Quota, ResourcePool};
+use crate::auth::quota::Quota;
 use crate::auth::refusal::TokenRefusal;
 use crate::auth::service_accounts::{AccountVerifier, VerifiedToken};
 
@@ -33,7 +33,7 @@ pub(crate) struct ApplicationTable {
 #[derive(Debug, Clone)]
 pub(crate) struct Authenticated {
     pub(crate) application: Arc<Application>,
-    pub(crate) quota: Arc<Quota>,
+    pub(super) quota: Arc<Quota>,
     /// `None` for a token that does not expire.
     verified: Option<Arc<VerifiedToken>>,
 }
@@ -47,12 +47,11 @@ impl Authenticated {
 impl ApplicationTable {
     /// The table that follows this one. Applications keep their quotas, and verified tokens stay cached
     /// unless the keys have changed.
-    pub(crate) fn successor(&self, list: &ApplicationList, pool: Option<&Arc<ResourcePool>>) -> Self {
+    pub(crate) fn successor(&self, list: &ApplicationList) -> Self {
         let mut next = Self::default();
         for entry in &list.entries {
             let name = &entry.application.name;
-            let kept = self.by_name.get(name).map(|(_, quota)| Arc::clone(quota));
-            let quota = kept.unwrap_or_else(|| Arc::new(Quota::new(name.clone(), pool.cloned())));
+            let quota = self.by_name.get(name).map_or_default(|(_, quota)| Arc::clone(quota));
             quota.set_rate(entry.submissions_per_second);
             next.by_name.insert(name.clone(), (Arc::clone(&entry.application), quota));
             next.names.extend(entry.credentials.iter().map(|credential| (credential.clone(), name.clone())));

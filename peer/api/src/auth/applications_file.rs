@@ -72,7 +72,7 @@ impl ApplicationsFile {
                 for error in &list.faults {
                     tracing::warn!(%file, %error, "listen.applicationsFile has a mistake");
                 }
-                last.successor(list, None)
+                last.successor(list)
             }
             Err(error) => {
                 tracing::warn!(%file, %error, "listen.applicationsFile is not valid: all applications are refused");

@@ -9,7 +9,7 @@ pub mod applications;
 mod applications_file;
 pub(crate) mod browser_guard;
 pub(crate) mod grant;
-pub(crate) mod quota;
+mod quota;
 pub(crate) mod refusal;
 pub(crate) mod rights_log;
 mod service_accounts;

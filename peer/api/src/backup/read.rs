@@ -1,7 +1,5 @@
 //! Reads what a backup holds: transactions by position, declarations, erasures and roots.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use prost::Message as _;
 use sorcha_peer_core::event::StoreFault;
@@ -36,14 +34,12 @@ pub(crate) async fn describe(
     // The head first: a position up to it that `held` lacks has been removed.
     let head = *store.head().borrow();
     let held = if request.with_held { read_store(store, Store::held_positions).await? } else { Vec::new() };
-    let credentials = node.registers().settings().tls.as_ref().map(|tls| tls.current());
-    let roots =
-        credentials.iter().flat_map(|it| it.all_roots.roots()).map(|root| Bytes::copy_from_slice(root.der()));
+    let credentials = node.registers().settings().tls.current();
+    let roots = credentials.all_roots.roots().map(|root| Bytes::copy_from_slice(root.der()));
     let own_domain = trust_domain_of(&node.identity().uri);
-    let current_roots =
-        credentials.iter().flat_map(|it| it.bundle.roots()).filter(|root| root.trust_domain() == own_domain);
-    let revoked = credentials.as_ref().map_or_else(BTreeMap::new, |it| it.deny_list.denied.revoked.clone());
-    let kept = node.registers().settings().tls.as_ref().map_or_default(|tls| tls.kept_roots());
+    let current_roots = credentials.bundle.roots().filter(|root| root.trust_domain() == own_domain);
+    let revoked = credentials.deny_list.denied.revoked.clone();
+    let kept = node.registers().settings().tls.kept_roots();
     let lost = kept.iter().filter(|root| root.lost_at_position.is_some());
     let lost_roots = lost.map(|root| Bytes::copy_from_slice(&root.der)).collect();
     let clock_offset_ms = node.status().await?.clock.offset_ms;

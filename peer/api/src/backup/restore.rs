@@ -88,19 +88,13 @@ pub(crate) async fn restore_records(
 ) -> Result<v1::RestoreResult, ApiError> {
     let mut tally = Tally::default();
     for registers in records.registers.chunks(AT_ONCE_MAX) {
-        let mut restores = Vec::new();
-        for register in registers {
-            restores.push(restore_register(node, register));
-        }
+        let restores: Vec<_> = registers.iter().map(|register| restore_register(node, register)).collect();
         for result in join_all(restores).await {
             tally.add("declaration", result?);
         }
     }
     for erasures in records.erasures.chunks(AT_ONCE_MAX) {
-        let mut restores = Vec::new();
-        for signed in erasures {
-            restores.push(restore_erasure(node, signed));
-        }
+        let restores: Vec<_> = erasures.iter().map(|signed| restore_erasure(node, signed)).collect();
         for result in join_all(restores).await {
             tally.add("erasure", result?);
         }

@@ -170,9 +170,9 @@ pub(crate) fn find_start(store: &Store, start: Start) -> Result<StartPosition, S
         Start::Time(time) | Start::ReceivedFrom(time) => {
             position_before_time(store, time.as_unix_ms(), head)?
         }
-        Start::Position(position) => return resume_at(store, after(position)),
+        Start::Position(position) => return resume_at(store, CursorState::at(position)),
     };
-    Ok((after(position), None))
+    Ok((CursorState::at(position), None))
 }
 
 /// Moves a cursor's start past the first transactions of a store that is younger than `time`, while they were
@@ -210,12 +210,8 @@ pub(crate) fn resume_at(store: &Store, state: CursorState) -> Result<StartPositi
     };
     match state.resume(head).and_then(check) {
         Ok(state) => Ok((state, None)),
-        Err(unassigned) => Ok((after(store.position_before_oldest()?), Some(unassigned))),
+        Err(unassigned) => Ok((CursorState::at(store.position_before_oldest()?), Some(unassigned))),
     }
-}
-
-fn after(position: u64) -> CursorState {
-    CursorState::at(position)
 }
 
 impl StoreView for CursorStorage {

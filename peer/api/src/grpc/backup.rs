@@ -56,13 +56,9 @@ impl BackupService {
         Self { node, partners, caller: BackupOwner::Administrator, numbers: Arc::default(), roster: None }
     }
 
-    pub(crate) fn with_partners(self, partners: Partners) -> Self {
-        Self { partners, ..self }
-    }
-
     /// The service with the members of a network that `init` created.
     pub fn of_local_api(api: &LocalApi) -> Self {
-        Self { roster: api.roster.clone(), ..Self::new(api.node.clone()) }.with_partners(api.partners.clone())
+        Self { roster: api.roster.clone(), partners: api.partners.clone(), ..Self::new(api.node.clone()) }
     }
 
     /// Serves one connection of the peer's own backup writer, which needs no token.
@@ -80,10 +76,10 @@ impl BackupService {
     }
 
     /// The routes for the peer port.
-    pub fn peer_port_router(self) -> Router {
-        let identity = self.node.identity();
+    pub(super) fn peer_port_router(node: NodeHandle, partners: Partners) -> Router {
+        let identity = node.identity();
         let allowed: Arc<str> = backup_uri(trust_domain_of(&identity.uri), &identity.network).into();
-        let routes = Self { caller: BackupOwner::Operator, ..self }.router();
+        let routes = Self { caller: BackupOwner::Operator, partners, ..Self::new(node) }.router();
         routes.route_layer(from_fn(move |request: axum::extract::Request, next: Next| {
             let allowed = Arc::clone(&allowed);
             async move {
@@ -157,11 +153,8 @@ impl Backup for BackupService {
     async fn report(&self, request: Request<v1::BackupReport>) -> GrpcResult<v1::BackupReport> {
         let report = request.into_inner();
         if prost::Message::encoded_len(&report) > REPORT_BYTES_MAX {
-            return Err(ApiError::new(
-                ErrorKind::TooLarge,
-                format!("a report has at most {REPORT_BYTES_MAX} bytes"),
-            )
-            .into());
+            let message = format!("a report has at most {REPORT_BYTES_MAX} bytes");
+            return Err(ApiError::new(ErrorKind::TooLarge, message).into());
         }
         Ok(Response::new(locations::record(self.node.backups(), report, self.caller).await))
     }

@@ -5,10 +5,12 @@
 
 pub mod backup;
 mod node;
-pub mod operate;
+mod operate;
 pub(crate) mod permissions;
 mod reflection;
 mod submit_stream;
+
+use std::sync::Arc;
 
 use axum::Router;
 use axum::middleware::map_response;
@@ -30,7 +32,8 @@ use crate::state::LocalApi;
 /// The gRPC services of the local API.
 pub(crate) fn router(api: LocalApi, health: &HealthReporter) -> Router {
     let backup = BackupService::of_local_api(&api).router();
-    let node = NodeServer::new(NodeService::new(api)).max_decoding_message_size(MESSAGE_BYTES_MAX);
+    let node =
+        NodeServer::new(NodeService { api: Arc::new(api) }).max_decoding_message_size(MESSAGE_BYTES_MAX);
     let health = HealthServer::new(HealthService::from_health_reporter(health.clone()));
     let node = Routes::from(Router::new()).add_service(node).into_axum_router();
     let app = Routes::from(node.layer(map_response(explain_too_large)));
@@ -41,7 +44,7 @@ pub(crate) fn router(api: LocalApi, health: &HealthReporter) -> Router {
 /// the configuration file.
 pub fn peer_port_router(parts: PeerPortParts, config_sha256: [u8; 32]) -> Router {
     let PeerPortParts { node, tls, readiness, partners, transport } = parts;
-    let backup = BackupService::new(node.clone()).with_partners(partners.clone()).peer_port_router();
+    let backup = BackupService::peer_port_router(node.clone(), partners.clone());
     OperateService { node, tls, readiness, partners, config_sha256, transport }.router().merge(backup)
 }
 

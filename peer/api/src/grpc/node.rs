@@ -58,19 +58,14 @@ fn parse_parked(request: &Request<v1::ParkedIds>) -> Result<(&str, Vec<IdPrefix>
     Ok((cursor, ids.iter().map(|id| IdPrefix::from_bytes(id)).collect::<Result<_, _>>()?))
 }
 
-/// Serves the methods of `Node`.
 #[derive(Debug)]
 pub(super) struct NodeService {
-    api: Arc<LocalApi>,
+    pub(super) api: Arc<LocalApi>,
 }
 
 impl NodeService {
-    pub(super) fn new(api: LocalApi) -> Self {
-        Self { api: Arc::new(api) }
-    }
-
     fn context<T>(&self, request: &Request<T>) -> RequestContext {
-        self.api.context(request.extensions())
+        RequestContext::new(&self.api, request.extensions())
     }
 
     async fn submit_one(
@@ -88,26 +83,9 @@ impl NodeService {
         let body = self.api.body_budget.reserve(&context.access, body)?;
         let submission =
             CompleteSubmission { register, body, headers, idempotency_key, submitted, level, privacy };
-        let durable = submit::accept(&context, &self.api.holder_waits, submission, None, || ()).await?;
-        let answer = durable.answer(&context.node).await;
-        let metadata = MetadataMap::from_headers(submit::failover_headers([&answer]));
+        let answer = submit::submit_one(&context, submission).await?;
+        let metadata = MetadataMap::from_headers(submit::failover_headers(answer.is_stranded));
         Ok(Response::from_parts(metadata, answer.response, Extensions::new()))
-    }
-
-    fn submit_many(
-        &self,
-        request: Request<Streaming<v1::SubmitPart>>,
-        privacy: Privacy,
-    ) -> Result<ResponseStream<v1::SubmitResponse>, ApiError> {
-        let context = self.context(&request);
-        let window = submit_stream::read_window(request.metadata())?;
-        Ok(Box::pin(submit_stream::submit_stream(
-            Arc::clone(&self.api),
-            context,
-            window,
-            privacy,
-            request.into_inner(),
-        )))
     }
 }
 
@@ -142,14 +120,14 @@ impl Node for NodeService {
         &self,
         request: Request<Streaming<v1::SubmitPart>>,
     ) -> GrpcResult<Self::SubmitStreamStream> {
-        Ok(Response::new(self.submit_many(request, Privacy::Optional)?))
+        Ok(Response::new(Box::pin(submit_stream::start(self.context(&request), request, Privacy::Optional)?)))
     }
 
     async fn submit_private_stream(
         &self,
         request: Request<Streaming<v1::SubmitPart>>,
     ) -> GrpcResult<Self::SubmitPrivateStreamStream> {
-        Ok(Response::new(self.submit_many(request, Privacy::Required)?))
+        Ok(Response::new(Box::pin(submit_stream::start(self.context(&request), request, Privacy::Required)?)))
     }
 
     async fn check_labels(
@@ -183,8 +161,7 @@ impl Node for NodeService {
         request: Request<Streaming<v1::SubscribeRequest>>,
     ) -> GrpcResult<Self::SubscribeStream> {
         let context = self.context(&request);
-        let slots = Arc::clone(&self.api.streams);
-        Ok(Response::new(Box::pin(subscription::start_grpc_stream(context, slots, request.into_inner()))))
+        Ok(Response::new(Box::pin(subscription::start_grpc_stream(context, request.into_inner()))))
     }
 
     async fn take(&self, request: Request<v1::TakeRequest>) -> GrpcResult<v1::Batch> {
@@ -283,16 +260,13 @@ impl Node for NodeService {
         request: Request<v1::SearchRequest>,
     ) -> GrpcResult<v1::SearchResponse> {
         let context = self.context(&request);
-        Ok(Response::new(search::search(&context, &self.api.searches, request.into_inner()).await?))
+        Ok(Response::new(search::search(&context, request.into_inner()).await?))
     }
 
     async fn trace_transaction(&self, request: Request<v1::TraceRequest>) -> GrpcResult<v1::Trace> {
         let context = self.context(&request);
         let v1::TraceRequest { id, wait_ms } = request.into_inner();
-        Ok(Response::new(
-            trace::trace(&context, &self.api.holder_waits, &IdPrefix::from_bytes(&id)?, wait_ms.into())
-                .await?,
-        ))
+        Ok(Response::new(trace::trace(&context, &IdPrefix::from_bytes(&id)?, wait_ms.into()).await?))
     }
 
     async fn ping(&self, request: Request<v1::PingRequest>) -> GrpcResult<v1::PingResponse> {
@@ -304,9 +278,7 @@ impl Node for NodeService {
         let context = self.context(&request);
         let v1::GetHoldersRequest { id, wanted, wait_ms } = request.into_inner();
         let id = IdPrefix::from_bytes(&id)?;
-        Ok(Response::new(
-            trace::holders(&context, &self.api.holder_waits, &id, wanted.into(), wait_ms.into()).await?,
-        ))
+        Ok(Response::new(trace::holders(&context, &id, wanted.into(), wait_ms.into()).await?))
     }
 
     async fn list_outbox(&self, request: Request<v1::ListOutboxRequest>) -> GrpcResult<v1::Outbox> {
@@ -490,13 +462,13 @@ impl Node for NodeService {
     async fn mute_problem(&self, request: Request<v1::MuteProblemRequest>) -> GrpcResult<v1::Problems> {
         let context = self.context(&request);
         let v1::MuteProblemRequest { code, subject, duration_ms } = request.into_inner();
-        Ok(Response::new(problems::mute(&self.api, &context, &code, &subject, duration_ms).await?))
+        Ok(Response::new(problems::mute(&context, &code, &subject, duration_ms).await?))
     }
 
     async fn unmute_problem(&self, request: Request<v1::UnmuteProblemRequest>) -> GrpcResult<v1::Problems> {
         let context = self.context(&request);
         let v1::UnmuteProblemRequest { code, subject } = request.into_inner();
-        Ok(Response::new(problems::unmute(&self.api, &context, &code, &subject).await?))
+        Ok(Response::new(problems::unmute(&context, &code, &subject).await?))
     }
 
     async fn accept_loss(&self, request: Request<v1::AcceptLossRequest>) -> GrpcResult<v1::AcceptedLoss> {
@@ -513,7 +485,7 @@ impl Node for NodeService {
         request: Request<v1::ListMembersRequest>,
     ) -> GrpcResult<v1::MembersResponse> {
         let context = self.context(&request);
-        Ok(Response::new(members::list(&context, self.api.reports.as_deref()).await?))
+        Ok(Response::new(members::list(&context).await?))
     }
 
     async fn list_admin_events(

@@ -53,24 +53,19 @@ const REQUEST_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// The service and its access to the peer.
 #[derive(Debug, Clone)]
-pub struct OperateService {
-    /// Handle to the peer's main loop and its store.
-    pub node: NodeHandle,
-    /// The certificates to reload.
-    pub tls: Arc<TlsState>,
-    /// For the uptime.
-    pub readiness: Readiness,
-    /// The other trust domains.
-    pub partners: Partners,
+pub(super) struct OperateService {
+    pub(super) node: NodeHandle,
+    pub(super) tls: Arc<TlsState>,
+    pub(super) readiness: Readiness,
+    pub(super) partners: Partners,
     /// SHA-256 of the configuration file in use.
-    pub config_sha256: [u8; 32],
+    pub(super) config_sha256: [u8; 32],
     /// Set after the transport has started, because the transport needs this service's routes to start.
-    pub transport: Arc<OnceLock<Transport>>,
+    pub(super) transport: Arc<OnceLock<Transport>>,
 }
 
 impl OperateService {
-    /// The routes for the peer port.
-    pub fn router(self) -> Router {
+    pub(super) fn router(self) -> Router {
         let service = OperateServer::new(self).max_decoding_message_size(REQUEST_BYTES_MAX);
         Router::new().route_service(&format!("/{}/{{*method}}", OperateServer::<Self>::NAME), service)
     }
@@ -314,7 +309,7 @@ impl Operate for OperateService {
 
     async fn drain(&self, request: Request<v1::DrainRequest>) -> GrpcResult<v1::DrainResponse> {
         let actor = find_actor(request.extensions());
-        // The manifest has removed this peer, and operators of earlier versions cannot ask for force.
+        // The manifest has removed this peer, so it leaves even if it is the last owner of a register.
         let request = v1::DrainRequest { force: true, ..self.authorize(request)? };
         Ok(Response::new(drain::drain(&self.node, actor, request).await?))
     }

@@ -4,10 +4,8 @@
 //! The first error ends the stream. Later transactions that were already submitted are awaited, and the error
 //! lists them, so that the client knows of each transaction whether it was accepted.
 
-use std::sync::Arc;
-
+use futures::StreamExt;
 use futures::stream::FuturesOrdered;
-use futures::{Stream, StreamExt};
 use sorcha_peer_core::event::Privacy;
 use sorcha_peer_core::headers::Headers;
 use sorcha_proto::v1::submit_part::Part;
@@ -17,15 +15,13 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::metadata::MetadataMap;
-use tonic::{Code, Status, Streaming};
+use tonic::{Code, Request, Status, Streaming};
 
 use crate::context::RequestContext;
 use crate::error::ApiError;
 use crate::publish::ack_level::AckLevel;
-use crate::publish::body_budget::part_timed_out;
 use crate::publish::pipeline::Pipeline;
 use crate::publish::submit::{CompleteSubmission, SubmissionAnswer};
-use crate::state::LocalApi;
 
 /// Request metadata that sets the window: how many submissions may wait to become durable, and how many more
 /// may wait for other peers to hold them. While the window is full the stream is not read.
@@ -41,7 +37,7 @@ const PART_BYTES_MAX: usize = 1024 * 1024;
 const ACCEPTED_AFTER: &str = "sorcha-accepted-after";
 
 /// The window that a request asks for.
-pub(super) fn read_window(metadata: &MetadataMap) -> Result<usize, ApiError> {
+fn read_window(metadata: &MetadataMap) -> Result<usize, ApiError> {
     let Some(value) = metadata.get(WINDOW) else {
         return Ok(WINDOW_DEFAULT);
     };
@@ -56,28 +52,26 @@ pub(super) fn read_window(metadata: &MetadataMap) -> Result<usize, ApiError> {
 }
 
 /// Reads the stream in its own task. The answers end after the first error.
-pub(super) fn submit_stream(
-    api: Arc<LocalApi>,
+pub(super) fn start(
     context: RequestContext,
-    window: usize,
+    request: Request<Streaming<SubmitPart>>,
     privacy: Privacy,
-    parts: Streaming<SubmitPart>,
-) -> impl Stream<Item = Result<SubmitResponse, Status>> + Send + 'static {
+) -> Result<ReceiverStream<Result<SubmitResponse, Status>>, ApiError> {
+    let window = read_window(request.metadata())?;
     let (answers, queued) = mpsc::channel(window);
     tokio::spawn(async move {
         tokio::select! {
             biased;
             // The client has closed the connection.
             () = answers.closed() => {}
-            () = run(&api, &context, window, privacy, parts, &answers) => {}
+            () = run(&context, window, privacy, request.into_inner(), &answers) => {}
         }
     });
-    ReceiverStream::new(queued)
+    Ok(ReceiverStream::new(queued))
 }
 
 /// Runs until everything is answered.
 async fn run(
-    api: &LocalApi,
     context: &RequestContext,
     window: usize,
     privacy: Privacy,
@@ -86,13 +80,13 @@ async fn run(
 ) {
     // After the first error nothing more is read or submitted.
     let refused = &CancellationToken::new();
-    let pipeline = &Pipeline::new(context, &api.holder_waits);
+    let pipeline = &Pipeline::new(context);
     let incoming = futures::stream::try_unfold(parts, |mut parts| async move {
         let next = tokio::select! {
             biased;
             () = refused.cancelled() => None,
             () = context.shutdown.cancelled() => return Err(ApiError::draining()),
-            next = read_transaction(api, context, privacy, &mut parts) => next?,
+            next = read_transaction(context, privacy, &mut parts) => next?,
         };
         Ok(next.map(|next| (next, parts)))
     });
@@ -159,7 +153,6 @@ async fn read_part(parts: &mut Streaming<SubmitPart>) -> Result<Option<Part>, Ap
 
 /// The next transaction of the stream; `None` at its end.
 async fn read_transaction(
-    api: &LocalApi,
     context: &RequestContext,
     privacy: Privacy,
     parts: &mut Streaming<SubmitPart>,
@@ -179,12 +172,9 @@ async fn read_transaction(
         tokio::time::sleep(refused.retry_after.ok_or(refused)?).await;
     }
     let declared = (start.body_bytes > 0).then_some(start.body_bytes);
-    let mut body = api.body_budget.start(&context.access, declared)?;
+    let mut body = context.body_budget.start(&context.access, declared)?;
     loop {
-        let part = tokio::time::timeout(body.part_timeout(), read_part(parts))
-            .await
-            .map_err(|_| part_timed_out())?;
-        match part? {
+        match body.await_part(read_part(parts)).await?? {
             Some(Part::Body(part)) if part.len() > PART_BYTES_MAX => {
                 return Err(part_too_large(&format!("has {} bytes", part.len())));
             }
@@ -200,20 +190,13 @@ async fn read_transaction(
             }
         }
     }
-    let received = body.received();
+    let body = body.finish();
+    let received = body.bytes.len() as u64;
     if declared.is_some_and(|declared| declared != received) {
         let message = format!("the body has {received} bytes, but 'start' said {}", start.body_bytes);
         return Err(ApiError::invalid("bodyBytes", message));
     }
     let level = AckLevel::new(&context.node, start.holders, &start.outside, start.wait_ms.into())?;
     let SubmitStart { register, idempotency_key, .. } = start;
-    Ok(Some(CompleteSubmission {
-        register,
-        body: body.finish(),
-        headers,
-        idempotency_key,
-        submitted: None,
-        level,
-        privacy,
-    }))
+    Ok(Some(CompleteSubmission { register, body, headers, idempotency_key, submitted: None, level, privacy }))
 }

@@ -14,7 +14,7 @@ use sorcha_peer_core::types::{Address, WallTime};
 use sorcha_peer_core::view::PeerView;
 use sorcha_peer_core::view::isolation::{SparePaths, has_public_address, list_isolated};
 use sorcha_peer_node::handle::ProblemBoard;
-use sorcha_peer_node::presence::reports::{Reports, Round};
+use sorcha_peer_node::presence::reports::Round;
 use sorcha_peer_store::Store;
 use sorcha_proto::v1;
 use sorcha_text::{HostPort, parse_host_port};
@@ -24,13 +24,10 @@ use crate::error::ApiError;
 use crate::store_reads::read_store;
 
 /// All members with what they report now. Without a roster the members are the peers that this one knows.
-/// Without `reports` no peer is asked.
-pub(crate) async fn list(
-    context: &RequestContext,
-    reports: Option<&Reports>,
-) -> Result<v1::MembersResponse, ApiError> {
+/// Without a transport no peer is asked.
+pub(crate) async fn list(context: &RequestContext) -> Result<v1::MembersResponse, ApiError> {
     let node = &context.node;
-    let Some(reports) = reports else { return Ok(node.network().members().as_ref().clone()) };
+    let Some(reports) = &context.reports else { return Ok(node.network().members().as_ref().clone()) };
     node.problems().refresh(ProblemBoard::REQUEST_WAIT).await;
     let round = reports.collect(true).await?;
     let (peers, presence) = reports.peers().await?;

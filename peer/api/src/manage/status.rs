@@ -52,8 +52,9 @@ pub(crate) async fn status(context: &RequestContext) -> Result<v1::Status, ApiEr
 }
 
 /// Only an administrator causes a new check, so that other callers cannot keep the peer busy with checks.
-async fn read_problems(RequestContext { node, access, .. }: &RequestContext) -> Option<v1::Problems> {
-    if !access.is_full() {
+async fn read_problems(context: &RequestContext) -> Option<v1::Problems> {
+    let node = &context.node;
+    if !context.access.is_full() {
         let name = &node.identity().name;
         return node.problems().latest().map(|all| view::problems::for_restricted_caller(&all, name));
     }
@@ -61,7 +62,8 @@ async fn read_problems(RequestContext { node, access, .. }: &RequestContext) -> 
     node.problems().latest().map(|all| view::problems::for_administrator(&all))
 }
 
-fn application_warnings(RequestContext { cursors, .. }: &RequestContext) -> Vec<String> {
+fn application_warnings(context: &RequestContext) -> Vec<String> {
+    let cursors = &context.cursors;
     let names: Vec<String> =
         cursors.inspect(|service| service.consumed_cursors().map(str::to_owned).collect());
     let stuck = names.iter().filter_map(|name| {

@@ -67,8 +67,7 @@ async fn list_other_peers(node: &NodeHandle) -> Result<BTreeSet<String>, ApiErro
     let mut uris: BTreeSet<String> =
         node.network().peers().await?.into_iter().map(|known| known.peer.uri).collect();
     uris.extend(node.network().members().members.iter().map(|member| member.uri.clone()));
-    let tls = node.registers().settings().tls.as_ref();
-    let excluded = tls.map_or_default(|tls| tls.current().excluded_peers());
+    let excluded = node.registers().settings().tls.current().excluded_peers();
     let own = &node.identity().uri;
     uris.retain(|uri| {
         uri != own && trust_domain_of(uri) == trust_domain_of(own) && !excluded.contains(&PeerId::of_uri(uri))
@@ -79,7 +78,6 @@ async fn list_other_peers(node: &NodeHandle) -> Result<BTreeSet<String>, ApiErro
 /// Mutes the problems of a code and a subject; with an empty subject, all of the code. Returns the problems
 /// of this peer.
 pub(crate) async fn mute(
-    api: &LocalApi,
     context: &RequestContext,
     code: &str,
     subject: &str,
@@ -102,9 +100,9 @@ pub(crate) async fn mute(
         subject: normalize_subject(code, subject),
         until_unix_ms: now_unix_ms + duration_ms,
     };
-    api.mutes.add(mute.clone(), now_unix_ms)?;
+    context.mutes.add(mute.clone(), now_unix_ms)?;
     context.record("problem.muted", format!("muted {target} for {}", span(duration_ms))).await;
-    let mut answer = save_and_list(api).await?;
+    let mut answer = save_and_list(context).await?;
     if answer.warning.is_empty() && !answer.problems.iter().any(|it| mute.covers(&it.code, &it.subject)) {
         answer.warning = format!("this peer does not report {target} now; the mute is in force all the same");
     }
@@ -113,21 +111,20 @@ pub(crate) async fn mute(
 
 /// Ends a mute; with an empty subject, all mutes of the code. Returns the problems of this peer.
 pub(crate) async fn unmute(
-    api: &LocalApi,
     context: &RequestContext,
     code: &str,
     subject: &str,
 ) -> Result<v1::Problems, ApiError> {
     let code = parse_code(code)?;
     let target = describe_target(code, subject);
-    if !api.mutes.remove(code.as_str(), &normalize_subject(code, subject), wall_now().as_unix_ms()) {
+    if !context.mutes.remove(code.as_str(), &normalize_subject(code, subject), wall_now().as_unix_ms()) {
         let message = format!(
             "this peer has no mute for {target}: end a mute on the peer where it was set, with the same subject or none"
         );
         return Err(ApiError::new(ErrorKind::NotFound, message));
     }
     context.record("problem.unmuted", format!("ended the mute of {target}")).await;
-    save_and_list(api).await
+    save_and_list(context).await
 }
 
 /// A failed write is only a warning, because a full disk is one of the problems that an administrator may

@@ -12,9 +12,7 @@ use sorcha_peer_node::handle::NodeHandle;
 use sorcha_settings::HOLDERS_MAX;
 use sorcha_text::excerpt;
 
-use crate::auth::access::Access;
 use crate::error::ApiError;
-use crate::shares::{HeldShare, Shares};
 
 /// The longest wait for holders.
 pub(crate) const WAIT_MS_MAX: u64 = 3_600_000;
@@ -131,21 +129,4 @@ pub(crate) fn parse_wait(wait_ms: u64) -> Result<Duration, ApiError> {
         return Err(ApiError::invalid("wait", message));
     }
     Ok(Duration::from_millis(if wait_ms == 0 { WAIT_MS_DEFAULT } else { wait_ms }))
-}
-
-/// Limits the requests that wait for holders to `WAITING_MAX`.
-#[derive(Debug, Clone)]
-pub(crate) struct HolderWaits(Shares);
-
-impl Default for HolderWaits {
-    fn default() -> Self {
-        Self(Shares::new(WAITING_MAX))
-    }
-}
-
-impl HolderWaits {
-    /// The permit for one request. The error is the number of the caller's requests that wait.
-    pub(crate) fn try_acquire(&self, access: &Access) -> Result<HeldShare, usize> {
-        self.0.take(access.share_owner())
-    }
 }

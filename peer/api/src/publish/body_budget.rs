@@ -1,22 +1,19 @@
 //! Limits the memory of submitted bodies, of each and of all together, and the wait for their parts.
 //!
-//! A submit handler takes semaphore permits, one per KiB, as a body arrives. It never waits for them: without
-//! free permits the request is refused as busy. An application also needs room in its own share.
+//! A submit handler grows its share of the budget as a body arrives. It never waits for room: without room
+//! the request is refused as busy.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use sorcha_peer_core::event::SubmitRefused;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
 use crate::auth::access::Access;
-use crate::auth::quota::{Reservation, Resource};
 use crate::error::{ApiError, ErrorKind};
-use crate::shares::{HeldShare, Shares};
+use crate::shares::{HeldShare, Resource, Shares};
 
-/// Bytes of one permit.
+/// A body counts as a multiple of this.
 const UNIT_BYTES: u64 = 1024;
 /// Bytes of a request with many submissions: as much as one gRPC message.
 const BATCH_BYTES_MAX: u64 = 4 * 1024 * 1024;
@@ -29,8 +26,6 @@ const REPAIR_TIME_MAX: Duration = Duration::from_secs(60);
 /// The memory budget of submitted bodies.
 #[derive(Debug, Clone)]
 pub(crate) struct BodyBudget {
-    units: Arc<Semaphore>,
-    /// The permits of each caller.
     shares: Shares,
     body_bytes_max: u64,
     bytes_max: u64,
@@ -41,56 +36,34 @@ pub(crate) struct BodyBudget {
 impl BodyBudget {
     /// `body_bytes_max` limits one body, `bytes_max` all bodies together.
     pub(crate) fn new(body_bytes_max: u64, bytes_max: u64) -> Self {
-        let units = bytes_max.max(body_bytes_max).div_ceil(UNIT_BYTES) as usize;
-        Self {
-            units: Arc::new(Semaphore::new(units)),
-            shares: Shares::new(units),
-            body_bytes_max,
-            bytes_max,
-            is_for_batch: false,
-        }
+        let bytes_max = bytes_max.max(body_bytes_max).next_multiple_of(UNIT_BYTES);
+        let shares = Shares::new(Resource::BodyBytes, bytes_max as usize);
+        Self { shares, body_bytes_max, bytes_max, is_for_batch: false }
+    }
+
+    /// The same budget, for a request that contains many submissions.
+    pub(crate) fn for_batch(&self) -> Self {
+        Self { is_for_batch: true, ..self.clone() }
     }
 
     /// Starts a body. Refuses it at once if its `declared` length is too large.
     pub(crate) fn start(&self, access: &Access, declared: Option<u64>) -> Result<IncomingBody, ApiError> {
         let declared = declared.unwrap_or(0);
-        let mut counted = self.shares.start(access.share_owner());
-        let held = self.hold(&mut counted, declared, 0)?;
-        let share = access.reserve(Resource::BodyBytes, self.charged_bytes(declared))?;
+        let mut share = self.shares.start(access.share_owner());
+        self.charge(&mut share, declared)?;
         let bytes = BytesMut::with_capacity(declared as usize);
-        Ok(IncomingBody { body_budget: self.clone(), bytes, held, counted, share, began: Instant::now() })
-    }
-
-    /// As [`Self::start`], for a request that contains many submissions.
-    pub(crate) fn start_batch(
-        &self,
-        access: &Access,
-        declared: Option<u64>,
-    ) -> Result<IncomingBody, ApiError> {
-        Self { is_for_batch: true, ..self.clone() }.start(access, declared)
-    }
-
-    /// A batch that is larger than a very small budget takes all of that budget. Otherwise it would be
-    /// refused as busy for ever.
-    fn charged_bytes(&self, bytes: u64) -> u64 {
-        bytes.min(self.bytes_max.max(self.body_bytes_max))
+        Ok(IncomingBody { budget: self.clone(), bytes, share, began: Instant::now() })
     }
 
     /// Adds a body that is already complete.
     pub(crate) fn reserve(&self, access: &Access, bytes: Bytes) -> Result<BufferedBody, ApiError> {
-        let mut counted = self.shares.start(access.share_owner());
-        let held = self.hold(&mut counted, bytes.len() as u64, 0)?;
-        let share = access.reserve(Resource::BodyBytes, bytes.len() as u64)?;
-        Ok(BufferedBody { bytes, _budget: Some((held, counted, share)) })
+        let mut share = self.shares.start(access.share_owner());
+        self.charge(&mut share, bytes.len() as u64)?;
+        Ok(BufferedBody { bytes, _share: Some(share) })
     }
 
-    /// Takes the permits for a body of `total` bytes that has `held` permits already.
-    fn hold(
-        &self,
-        counted: &mut HeldShare,
-        total: u64,
-        held: usize,
-    ) -> Result<OwnedSemaphorePermit, ApiError> {
+    /// Grows the share of a body to `total` bytes.
+    fn charge(&self, share: &mut HeldShare, total: u64) -> Result<(), ApiError> {
         let max = self.body_bytes_max;
         if self.is_for_batch && total > BATCH_BYTES_MAX {
             let message = format!(
@@ -101,28 +74,18 @@ impl BodyBudget {
         if !self.is_for_batch && total > max {
             return Err(SubmitRefused::BodyTooLarge { bytes: total, max }.into());
         }
-        let total = self.charged_bytes(total);
-        counted.grow_to(total.div_ceil(UNIT_BYTES) as usize)?;
-        let more = total.div_ceil(UNIT_BYTES).saturating_sub(held as u64);
-        Arc::clone(&self.units).try_acquire_many_owned(more as u32).map_err(|_| {
-            counted.note_refusal();
-            let message = format!(
-                "bodies of {} MiB are being submitted, as much as this peer allows at once: try again in a moment, or raise limits.submitBytesMax",
-                self.bytes_max >> 20
-            );
-            ApiError::new(ErrorKind::Busy, message)
-        })
+        // A batch that is larger than a very small budget takes all of that budget. Otherwise it would be
+        // refused as busy for ever.
+        share.grow_to(total.min(self.bytes_max).next_multiple_of(UNIT_BYTES) as usize)
     }
 }
 
 /// A body that is being received.
 #[derive(Debug)]
 pub(crate) struct IncomingBody {
-    body_budget: BodyBudget,
+    budget: BodyBudget,
     bytes: BytesMut,
-    held: OwnedSemaphorePermit,
-    counted: HeldShare,
-    share: Option<Reservation>,
+    share: HeldShare,
     began: Instant,
 }
 
@@ -130,42 +93,32 @@ pub(crate) struct IncomingBody {
 #[derive(Debug)]
 pub(crate) struct BufferedBody {
     pub(crate) bytes: Bytes,
-    _budget: Option<(OwnedSemaphorePermit, HeldShare, Option<Reservation>)>,
+    _share: Option<HeldShare>,
 }
 
 impl BufferedBody {
     /// One body of a batch. The caller keeps the batch's share of the budget until this body is durable.
     pub(crate) fn within_batch(bytes: Bytes) -> Self {
-        Self { bytes, _budget: None }
+        Self { bytes, _share: None }
     }
 }
 
 impl IncomingBody {
-    /// How long to wait for the next part. No part arrives while TCP repairs a loss, which takes longer the
-    /// more the upload has filled the buffers of its line.
-    pub(crate) fn part_timeout(&self) -> Duration {
-        PART_TIMEOUT + self.began.elapsed().min(REPAIR_TIME_MAX)
+    /// Waits for the next part. No part arrives while TCP repairs a loss, which takes longer the more the
+    /// upload has filled the buffers of its line.
+    pub(crate) async fn await_part<T>(&self, part: impl Future<Output = T>) -> Result<T, ApiError> {
+        let timeout = PART_TIMEOUT + self.began.elapsed().min(REPAIR_TIME_MAX);
+        tokio::time::timeout(timeout, part).await.map_err(|_| part_timed_out())
     }
 
-    /// Adds a part.
     pub(crate) fn push(&mut self, part: &[u8]) -> Result<(), ApiError> {
-        let total = self.received() + part.len() as u64;
-        self.held.merge(self.body_budget.hold(&mut self.counted, total, self.held.num_permits())?);
-        if let Some(share) = &mut self.share {
-            share.grow_to(self.body_budget.charged_bytes(total))?;
-        }
+        self.budget.charge(&mut self.share, (self.bytes.len() + part.len()) as u64)?;
         self.bytes.extend_from_slice(part);
         Ok(())
     }
 
-    /// Bytes received so far.
-    pub(crate) fn received(&self) -> u64 {
-        self.bytes.len() as u64
-    }
-
-    /// Ends the body.
     pub(crate) fn finish(self) -> BufferedBody {
-        BufferedBody { bytes: self.bytes.freeze(), _budget: Some((self.held, self.counted, self.share)) }
+        BufferedBody { bytes: self.bytes.freeze(), _share: Some(self.share) }
     }
 }
 
@@ -197,7 +150,7 @@ mod tests {
     #[test]
     fn a_batch_has_its_own_bound_and_takes_at_most_the_whole_budget() {
         let body_budget = BodyBudget::new(10, BODIES_BYTES_MAX);
-        let start = |bytes| body_budget.start_batch(&Access::Full, Some(bytes));
+        let start = |bytes| body_budget.for_batch().start(&Access::Full, Some(bytes));
         assert_eq!(start(BATCH_BYTES_MAX + 1).expect_err("too long").kind, ErrorKind::TooLarge);
         let _largest = start(BATCH_BYTES_MAX).expect("the budget is free");
         assert_eq!(start(1).expect_err("nothing left").kind, ErrorKind::Busy);

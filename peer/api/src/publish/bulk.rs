@@ -6,7 +6,6 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::StreamExt as _;
 use futures::future::join_all;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -19,11 +18,11 @@ use tokio::time::Instant;
 
 use crate::context::RequestContext;
 use crate::error::{ApiError, ErrorKind};
-use crate::publish::ack_level::{AckLevel, HolderWaits};
+use crate::publish::ack_level::AckLevel;
 use crate::publish::body_budget::BufferedBody;
-use crate::publish::pipeline::Pipeline;
+use crate::publish::pipeline::submit_each;
 use crate::publish::retry::{self, Comparison};
-use crate::publish::submit::{CompleteSubmission, DurableSubmission};
+use crate::publish::submit::CompleteSubmission;
 use crate::store_reads::read_store;
 
 /// Messages that are submitted before the request waits for their holders. Well below `WAITING_MAX`.
@@ -48,6 +47,20 @@ pub(crate) struct Destination {
     pub(crate) privacy: Privacy,
     /// The caller's clock.
     pub(crate) submitted: Option<WallTime>,
+}
+
+impl Destination {
+    fn address(&self, Message { body, headers, key }: Message) -> CompleteSubmission {
+        CompleteSubmission {
+            register: self.register.clone(),
+            body: BufferedBody::within_batch(body),
+            headers,
+            idempotency_key: key,
+            submitted: self.submitted,
+            level: self.level,
+            privacy: self.privacy,
+        }
+    }
 }
 
 /// What has become of the messages of a request. All are durable at this peer.
@@ -96,7 +109,6 @@ impl BulkSummary {
 /// rate, and keeps the request's share of the memory budget.
 pub(crate) async fn submit_all(
     context: &RequestContext,
-    holder_waits: &HolderWaits,
     mut destination: Destination,
     mut messages: Box<dyn Iterator<Item = Message> + Send>,
 ) -> Result<BulkSummary, ApiError> {
@@ -111,7 +123,7 @@ pub(crate) async fn submit_all(
         }
         check_keys(context, &destination, &round).await.map_err(|error| summary.qualify(error))?;
         context.access.charge_submissions((round.len() - counted) as u32);
-        let outcomes = submit_round(context, holder_waits, &destination, round.clone()).await;
+        let outcomes = submit_each(context, round.clone(), |message| Ok(destination.address(message))).await;
         let mut answers = Vec::new();
         let mut refusal = None;
         for (message, outcome) in std::mem::take(&mut round).into_iter().zip(outcomes) {
@@ -171,28 +183,4 @@ async fn check_keys(
     });
     let advice = "give each request its own Idempotency-Key or none, and each CloudEvent its own id";
     reuse.await?.map_or(Ok(()), |reuse| Err(reuse.refuse("the idempotency key of a message", advice)))
-}
-
-async fn submit_round(
-    context: &RequestContext,
-    holder_waits: &HolderWaits,
-    destination: &Destination,
-    messages: Vec<Message>,
-) -> Vec<Result<DurableSubmission, ApiError>> {
-    let pipeline = &Pipeline::new(context, holder_waits);
-    let started = futures::stream::iter(messages).map(move |Message { body, headers, key }| {
-        pipeline.submit(move || {
-            Ok(CompleteSubmission {
-                register: destination.register.clone(),
-                body: BufferedBody::within_batch(body),
-                headers,
-                idempotency_key: key,
-                submitted: destination.submitted,
-                level: destination.level,
-                privacy: destination.privacy,
-            })
-        })
-    });
-    let outcomes = started.buffered(pipeline.window()).boxed();
-    outcomes.collect().await
 }

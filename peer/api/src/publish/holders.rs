@@ -5,59 +5,62 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::StreamExt as _;
+use schemars::JsonSchema;
+use serde::Serialize;
 use sorcha_peer_core::envelope::Header;
 use sorcha_peer_core::types::TxId;
 use tokio::time::Instant;
 
-use crate::auth::quota::Resource;
 use crate::context::RequestContext;
 use crate::error::{ApiError, ErrorKind};
-use crate::publish::ack_level::{AckLevel, HolderWaits};
+use crate::publish::ack_level::AckLevel;
 use crate::publish::submit::is_dated_ahead;
+use crate::shares::HeldShare;
 use crate::store_reads::{read_store, transaction_not_found};
 
 /// Transactions of one request that wait at a time, so that new submissions still get permits to wait. Guess.
 const WINDOW_MAX: usize = 256;
 
-/// How the wait of one transaction has ended.
-#[derive(Debug)]
-pub(crate) struct WaitOutcome {
-    pub(crate) holders: u32,
-    pub(crate) is_pending: bool,
+/// The holders of one transaction.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct HolderCount {
+    /// Other peers that are known to hold it durably.
+    holders: u32,
+    /// Fewer peers than requested held it after `wait`.
+    pending: bool,
     /// It is pending and dated in the future, so a longer wait at this peer cannot succeed.
+    #[serde(skip)]
     pub(crate) is_stranded: bool,
+}
+
+/// Takes a permit to wait for the holders of a transaction that is stored already.
+pub(crate) fn take_wait_permit(context: &RequestContext) -> Result<HeldShare, ApiError> {
+    context.holder_waits.take(context.access.share_owner()).map_err(|_| {
+        ApiError::new(ErrorKind::Busy, "too many requests are waiting for replication: try again in a moment")
+    })
 }
 
 /// Returns when all transactions have reached the level, or its wait is over. The caller needs the right to
 /// write them.
 pub(crate) async fn await_holders(
     context: &RequestContext,
-    holder_waits: &HolderWaits,
     ids: Vec<TxId>,
     level: AckLevel,
-) -> Result<Vec<WaitOutcome>, ApiError> {
-    let RequestContext { node, access, .. } = context;
+) -> Result<Vec<HolderCount>, ApiError> {
     let headers = read_headers(context, ids).await?;
-    let acquire =
-        || Some((access.reserve(Resource::HolderWaits, 1).ok()?, holder_waits.try_acquire(access).ok()?));
-    let permits: Vec<_> = std::iter::from_fn(acquire).take(headers.len().clamp(1, WINDOW_MAX)).collect();
-    if permits.is_empty() {
-        return Err(ApiError::new(
-            ErrorKind::Busy,
-            "too many requests are waiting for replication: try again in a moment",
-        ));
-    }
+    let mut permits = vec![take_wait_permit(context)?];
+    permits.extend((1..headers.len().min(WINDOW_MAX)).map_while(|_| take_wait_permit(context).ok()));
     let confined = &find_confined_registers(context, &headers, level).await;
     let until = Instant::now() + level.wait;
     let waits = futures::stream::iter(headers).map(move |(id, header)| async move {
         let left = until.saturating_duration_since(Instant::now());
         let wait = if confined.contains(&header.register) { Duration::ZERO } else { left };
-        let holders = AckLevel { wait, ..level }.count_holders(node, id).await;
-        let is_pending = holders < level.holders;
-        WaitOutcome {
+        let holders = AckLevel { wait, ..level }.count_holders(&context.node, id).await;
+        let pending = holders < level.holders;
+        HolderCount {
             holders,
-            is_pending,
-            is_stranded: is_pending && is_dated_ahead(header.published.as_unix_ms()),
+            pending,
+            is_stranded: pending && is_dated_ahead(header.published.as_unix_ms()),
         }
     });
     Ok(waits.buffered(permits.len()).boxed().collect().await)

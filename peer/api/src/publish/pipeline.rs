@@ -6,13 +6,13 @@
 
 use std::sync::OnceLock;
 
+use futures::StreamExt as _;
 use sorcha_peer_core::types::bounds::HEADERS_PER_SIGNATURE_MAX;
 use sorcha_peer_node::handle::SubmissionSeries;
 use tokio::sync::Mutex;
 
 use crate::context::RequestContext;
 use crate::error::{ApiError, ErrorKind};
-use crate::publish::ack_level::HolderWaits;
 use crate::publish::submit::{self, CompleteSubmission, DurableSubmission};
 
 /// A longer body must be durable before the next one is submitted, so that one caller does not fill the
@@ -25,11 +25,24 @@ const WINDOW: usize = 2 * HEADERS_PER_SIGNATURE_MAX;
 /// accept a smaller, later one. Guess: several of the largest requests.
 const WINDOW_ROOM_BYTES_MIN: u64 = 32 * 1024 * 1024;
 
+/// Submits what `prepare` makes of each item of one request. Returns when each is durable or refused.
+pub(crate) async fn submit_each<T: Send>(
+    context: &RequestContext,
+    items: Vec<T>,
+    prepare: impl Fn(T) -> Result<CompleteSubmission, ApiError> + Sync,
+) -> Vec<Result<DurableSubmission, ApiError>> {
+    let has_room = context.node.store().room_bytes().is_none_or(|bytes| bytes >= WINDOW_ROOM_BYTES_MIN);
+    let pipeline = &Pipeline::new(context);
+    let prepare = &prepare;
+    let started = futures::stream::iter(items).map(move |item| pipeline.submit(move || prepare(item)));
+    let outcomes = started.buffered(if has_room { WINDOW } else { 1 }).boxed();
+    outcomes.collect().await
+}
+
 /// The submissions of one stream or request.
 #[derive(Debug)]
 pub(crate) struct Pipeline<'a> {
     context: &'a RequestContext,
-    holder_waits: &'a HolderWaits,
     /// Held until a submission is in the queue of the main loop.
     order_lock: Mutex<()>,
     /// Stops the submissions that are in that queue already.
@@ -38,20 +51,13 @@ pub(crate) struct Pipeline<'a> {
 }
 
 impl<'a> Pipeline<'a> {
-    pub(crate) fn new(context: &'a RequestContext, holder_waits: &'a HolderWaits) -> Self {
+    pub(crate) fn new(context: &'a RequestContext) -> Self {
         Self {
             context,
-            holder_waits,
             order_lock: Mutex::new(()),
             series: SubmissionSeries::default(),
             stopped_by: OnceLock::new(),
         }
-    }
-
-    /// How many submissions of one request may be in flight.
-    pub(crate) fn window(&self) -> usize {
-        let room_bytes = self.context.node.store().room_bytes();
-        if room_bytes.is_none_or(|bytes| bytes >= WINDOW_ROOM_BYTES_MIN) { WINDOW } else { 1 }
     }
 
     /// Submits what `prepare` returns, and waits until it is durable. One task must poll all calls, the first
@@ -71,8 +77,7 @@ impl<'a> Pipeline<'a> {
         let (until_queued, _until_durable) =
             if is_pipelined { (Some(guard), None) } else { (None, Some(guard)) };
         let series = Some(self.series.clone());
-        let accepted =
-            submit::accept(self.context, self.holder_waits, next, series, || drop(until_queued)).await;
+        let accepted = submit::accept(self.context, next, series, || drop(until_queued)).await;
         accepted.inspect_err(|error| self.stop_if_temporary(error))
     }
 

@@ -18,10 +18,9 @@ use sorcha_peer_system::clock::wall_now;
 use sorcha_proto::v1;
 use sorcha_text::excerpt;
 
-use crate::auth::quota::{Reservation, Resource};
 use crate::context::RequestContext;
 use crate::error::{ApiError, ErrorKind};
-use crate::publish::ack_level::{AckLevel, HolderWaits};
+use crate::publish::ack_level::AckLevel;
 use crate::publish::body_budget::BufferedBody;
 use crate::publish::open_rule;
 use crate::publish::retry::{self, Comparison};
@@ -44,7 +43,6 @@ pub(crate) struct DurableSubmission {
     level: AckLevel,
     /// One of the `WAITING_MAX` permits to wait for holders; `None` for the level `local`.
     _wait_slot: Option<HeldShare>,
-    _wait_share: Option<Reservation>,
 }
 
 /// What the caller of an accepted submission is told.
@@ -52,11 +50,10 @@ pub(crate) struct DurableSubmission {
 pub(crate) struct SubmissionAnswer {
     pub(crate) response: v1::SubmitResponse,
     /// The transaction is pending and dated in the future, so a retry at this peer cannot succeed.
-    is_stranded: bool,
+    pub(crate) is_stranded: bool,
 }
 
 impl DurableSubmission {
-    /// The id of the transaction.
     pub(crate) fn id(&self) -> TxId {
         self.accepted.id
     }
@@ -94,14 +91,8 @@ pub(super) fn is_dated_ahead(dated_unix_ms: u64) -> bool {
     dated_unix_ms.saturating_sub(wall_now().as_unix_ms()) > PUBLISHED_AHEAD_MS_MAX
 }
 
-/// The headers or gRPC metadata for these answers. They send the client to another peer if a retry at this
-/// one cannot succeed.
-pub(crate) fn failover_headers<'a>(answers: impl IntoIterator<Item = &'a SubmissionAnswer>) -> HeaderMap {
-    stranded_headers(answers.into_iter().any(|answer| answer.is_stranded))
-}
-
-/// The headers that send the client to another peer if a transaction `is_stranded`.
-pub(crate) fn stranded_headers(is_stranded: bool) -> HeaderMap {
+/// The headers or gRPC metadata that send the client to another peer if a transaction `is_stranded`.
+pub(crate) fn failover_headers(is_stranded: bool) -> HeaderMap {
     let mut headers = HeaderMap::new();
     if is_stranded {
         headers.insert("sorcha-alone", HeaderValue::from_static("true"));
@@ -135,32 +126,32 @@ pub(crate) fn read_caller_time(headers: &HeaderMap) -> Option<WallTime> {
     SharedKey::check_time(headers.get("sorcha-time")?.to_str().ok()?.parse().ok()?)
 }
 
+/// Submits a single transaction, and returns when its level is reached or the wait is over.
+pub(crate) async fn submit_one(
+    context: &RequestContext,
+    submission: CompleteSubmission,
+) -> Result<SubmissionAnswer, ApiError> {
+    Ok(accept(context, submission, None, || ()).await?.answer(&context.node).await)
+}
+
 /// Submits a transaction and returns when it is durable. That frees the body's share of the memory budget,
 /// before any wait for holders. `series` and `on_queued` are passed to `TransactionHandle::submit_for`.
-pub(crate) async fn accept(
+pub(super) async fn accept(
     context: &RequestContext,
-    holder_waits: &HolderWaits,
     submission: CompleteSubmission,
     series: Option<SubmissionSeries>,
     on_queued: impl FnOnce(),
 ) -> Result<DurableSubmission, ApiError> {
     let CompleteSubmission { register, body, headers, idempotency_key, submitted, mut level, privacy } =
         submission;
-    let RequestContext { node, access, .. } = context;
+    let node = &context.node;
+    let access = &context.access;
     access.check_write(&register)?;
     check_can_return(context)?;
     let privacy = if access.may_write_only_privately(&register) { Privacy::Required } else { privacy };
-    let _in_progress = access.reserve(Resource::Submissions, 1)?;
-    let mut share = context.submissions.start(access.share_owner());
-    share.grow_to(1)?;
-    let wait_share = access.reserve(Resource::HolderWaits, u64::from(level.holders > 0))?;
-    let wait_slot = (level.holders > 0).then(|| holder_waits.try_acquire(access)).transpose();
-    let wait_slot = wait_slot.map_err(|waiting| {
-        let message = format!(
-            "{waiting} requests are waiting for replication, which is this peer's limit: try again, or use ack=local"
-        );
-        ApiError::new(ErrorKind::Busy, message)
-    })?;
+    let share = context.submissions.take(access.share_owner())?;
+    let wait_slot =
+        (level.holders > 0).then(|| context.holder_waits.take(access.share_owner())).transpose()?;
     let objection = match privacy {
         Privacy::Optional => open_rule::find_objection(context, &register, &body.bytes).await?,
         Privacy::Required => None,
@@ -228,15 +219,7 @@ pub(crate) async fn accept(
     if let Some(application) = access.application() {
         context.metrics.count_submission(&application.name, accepted.duplicate);
     }
-    Ok(DurableSubmission {
-        accepted,
-        dated_unix_ms,
-        warning,
-        has_headers,
-        level,
-        _wait_slot: wait_slot,
-        _wait_share: wait_share,
-    })
+    Ok(DurableSubmission { accepted, dated_unix_ms, warning, has_headers, level, _wait_slot: wait_slot })
 }
 
 /// Fails if this machine is out of the network for good. Any other removal or revocation can be undone, and

@@ -7,6 +7,8 @@ use axum::extract::{FromRequest, FromRequestParts, Path, Request};
 use axum::response::{IntoResponse, Response};
 use http::request::Parts;
 use serde::de::DeserializeOwned;
+use sorcha_peer_core::types::TxId;
+use sorcha_text::excerpt;
 
 use crate::context::RequestContext;
 use crate::error::ApiError;
@@ -21,7 +23,7 @@ impl FromRequestParts<ApiState> for RequestContext {
     type Rejection = Infallible;
 
     async fn from_request_parts(parts: &mut Parts, api: &ApiState) -> Result<Self, Infallible> {
-        Ok(api.context(&parts.extensions))
+        Ok(Self::new(api, &parts.extensions))
     }
 }
 
@@ -74,5 +76,13 @@ impl<S: Sync, T: DeserializeOwned> FromRequest<S> for JsonBody<T> {
 pub(super) fn parse_json<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
     serde_json::from_slice(body).map_err(|error| {
         ApiError::invalid("body", format!("the body is not the JSON that /openapi.json describes: {error}"))
+    })
+}
+
+/// Parses an item of the field `ids` of a body.
+pub(super) fn parse_listed_id(text: &str) -> Result<TxId, ApiError> {
+    hex::decode(text).ok().and_then(|bytes| TxId::from_slice(&bytes)).ok_or_else(|| {
+        let message = format!("'{}' is not an id: write its 64 hexadecimal digits", excerpt(text));
+        ApiError::invalid("ids", message)
     })
 }

@@ -33,7 +33,6 @@ pub(super) enum ValueType {
 
 /// Any text that is not empty.
 pub(super) const TEXT: ValueType = ValueType::Text { min: 1, max: u64::MAX, default: None };
-/// Any number.
 pub(super) const NUMBER: ValueType = number(0, u64::MAX, None);
 
 /// Text of at most `max` characters.
@@ -89,7 +88,6 @@ impl Parameter {
         Self::new(Location::Path, name, value_type).required()
     }
 
-    /// Says what it is for.
     pub(super) const fn description(self, description: &'static str) -> Self {
         Self { description, ..self }
     }
@@ -98,7 +96,6 @@ impl Parameter {
         Self { is_required: true, ..self }
     }
 
-    /// Allows it to be repeated.
     pub(super) const fn repeated(self, times_max: usize) -> Self {
         Self { times_max: Some(times_max), ..self }
     }

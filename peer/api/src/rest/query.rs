@@ -4,7 +4,7 @@ use std::convert::Infallible;
 
 use axum::extract::FromRequestParts;
 use http::request::Parts;
-use sorcha_text::{excerpt, parse_boolean};
+use sorcha_text::{excerpt, parse_boolean, parse_time};
 
 use crate::error::ApiError;
 use crate::rest::parameters::{Location, Parameter, ValueType, parse_millis};
@@ -60,6 +60,19 @@ impl Query {
 
     pub(super) fn values(&self, parameter: &Parameter) -> impl Iterator<Item = &str> {
         self.given.iter().filter(move |(name, _)| *name == parameter.name).map(|(_, value)| value.as_str())
+    }
+
+    pub(super) fn texts(&self, parameter: &Parameter) -> Vec<String> {
+        self.values(parameter).map(str::to_owned).collect()
+    }
+
+    /// A time in milliseconds since the Unix epoch, if the request has the parameter.
+    pub(super) fn time(&self, parameter: &Parameter) -> Result<Option<u64>, ApiError> {
+        let Some(text) = self.given(parameter) else { return Ok(None) };
+        let name = parameter.name;
+        let unix_ms =
+            parse_time(text).map_err(|error| ApiError::invalid(name, format!("{name}: {error}")))?;
+        Ok(Some(u64::try_from(unix_ms).unwrap_or(0)))
     }
 
     /// The value of a parameter, if the request has it.

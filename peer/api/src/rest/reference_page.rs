@@ -11,7 +11,6 @@ code,pre{font-family:ui-monospace,monospace;font-size:.9em}pre{padding:.6rem .8r
 h2{margin-top:2.2rem;font-size:1.1rem}h2 code{font-size:1em}.m{text-transform:uppercase;font-weight:700}
 table{border-collapse:collapse}td{padding:.15rem 1rem .15rem 0;vertical-align:top}";
 
-/// The page in HTML.
 pub(super) fn render(routes: &[Route]) -> String {
     let document = document(routes);
     let mut page = String::with_capacity(16 * 1024);

@@ -17,7 +17,6 @@ use crate::auth::access::Access;
 use crate::auth::actor::RequestOrigin;
 use crate::auth::browser_guard::BrowserGuard;
 use crate::auth::token::{self, ApiAuth};
-use crate::error::{ApiError, ErrorKind};
 use crate::grpc::permissions;
 use crate::listen::{Caller, ConnectionInfo, ConnectionState};
 use crate::shares::Shares;
@@ -58,11 +57,8 @@ impl RequestChecks {
             return None;
         }
         let taken = connections.take(Access::of(request.extensions()).share_owner());
-        let own = taken.map(|taken| *share = Some(taken)).err()?;
-        let message = format!(
-            "the caller has {own} connections, which is its share of this peer: close some, and try again"
-        );
-        let mut refusal = ApiError::new(ErrorKind::Busy, message).into_response_for(request.headers());
+        let error = taken.map(|taken| *share = Some(taken)).err()?;
+        let mut refusal = error.into_response_for(request.headers());
         if request.version() == Version::HTTP_2 {
             connection.is_closing.store(true, Ordering::Relaxed);
         } else {

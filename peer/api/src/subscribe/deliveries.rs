@@ -18,7 +18,6 @@ pub(super) const EVENTS_QUEUED_MAX: usize = 64;
 const LARGE_EVENTS_QUEUED_MAX: usize = 4;
 const SMALL_BODY_BYTES_MAX: usize = 4 * 1024;
 
-/// An event to be sent to the client.
 #[derive(Debug)]
 pub(crate) struct OutgoingEvent {
     pub(crate) event: Event,

@@ -8,7 +8,6 @@ mod events;
 pub(crate) mod filter;
 pub(crate) mod parked;
 mod refusals;
-pub(crate) mod stream_slots;
 pub(crate) mod subscription;
 pub(crate) mod take_request;
 mod token_change;

@@ -87,23 +87,34 @@ pub(crate) async fn list(context: &RequestContext, cursor: &str) -> Result<v1::P
     Ok(v1::ParkedTransactions { parked })
 }
 
+/// Fails unless each prefix matches exactly one of the `candidates`, which are in this `state`.
+fn check_unambiguous(
+    prefixes: &[IdPrefix],
+    candidates: &[TxId],
+    state: &str,
+    cursor: &str,
+    advice: &str,
+) -> Result<(), ApiError> {
+    for wanted in prefixes {
+        let (kind, problem) = match candidates.iter().filter(|id| wanted.matches(id)).count() {
+            1 => continue,
+            0 => (ErrorKind::NotFound, format!("no {state} transaction")),
+            _ => (ErrorKind::Conflict, format!("several {state} transactions")),
+        };
+        let message = format!("{wanted} names {problem} of cursor '{cursor}': {advice}");
+        return Err(ApiError { field: Some("id"), ..ApiError::new(kind, message) });
+    }
+    Ok(())
+}
+
 /// The entries of these transactions; all if none is named.
 fn select(
     replica: &CursorReplica,
     cursor: &str,
     ids: &[IdPrefix],
 ) -> Result<Vec<(TxId, ParkedEntry)>, ApiError> {
-    for wanted in ids {
-        let (kind, problem) = match replica.parked.present().filter(|(id, _)| wanted.matches(id)).count() {
-            1 => continue,
-            0 => (ErrorKind::NotFound, "no parked transaction"),
-            _ => (ErrorKind::Conflict, "several parked transactions"),
-        };
-        let message = format!(
-            "{wanted} names {problem} of cursor '{cursor}': use an id from its list of parked transactions"
-        );
-        return Err(ApiError { field: Some("id"), ..ApiError::new(kind, message) });
-    }
+    let parked: Vec<TxId> = replica.parked.present().map(|(id, _)| *id).collect();
+    check_unambiguous(ids, &parked, "parked", cursor, "use an id from its list of parked transactions")?;
     let selected =
         replica.parked.present().filter(|(id, _)| ids.is_empty() || ids.iter().any(|it| it.matches(id)));
     Ok(selected.map(|(id, entry)| (*id, ParkedEntry { changed: wall_now(), ..entry.clone() })).collect())
@@ -163,25 +174,16 @@ pub(crate) async fn set_aside(
     let mut failing = context.cursors.inspect(|service| service.failing_transactions(&name));
     let may_read = may_read_batches(context, &name);
     failing.retain(|id| may_read && (ids.is_empty() || ids.iter().any(|wanted| wanted.matches(id))));
-    let count_matches = |wanted: &IdPrefix| failing.iter().filter(|id| wanted.matches(id)).count();
-    let unclear = ids.iter().find(|wanted| count_matches(wanted) != 1);
+    let advice = "use the whole id of a transaction that is being retried";
+    let checked = check_unambiguous(ids, &failing, "failing", cursor, advice);
     // The service is asked in any case, because it may name another peer as the one that serves the cursor.
-    let chosen = failing.iter().copied().filter(|_| unclear.is_none()).collect();
+    let chosen = failing.into_iter().filter(|_| checked.is_ok()).collect();
     let Reply::SetAside { count, remaining } =
         ask_serving_peer(context, &name, Request::SetAside(action, chosen)).await?
     else {
         unreachable!("transactions were set aside");
     };
-    if let Some(wanted) = unclear {
-        let (kind, problem) = match count_matches(wanted) {
-            0 => (ErrorKind::NotFound, "no failing transaction"),
-            _ => (ErrorKind::Conflict, "several failing transactions"),
-        };
-        let message = format!(
-            "{wanted} names {problem} of cursor '{cursor}': use the whole id of a transaction that is being retried"
-        );
-        return Err(ApiError { field: Some("id"), ..ApiError::new(kind, message) });
-    }
+    checked?;
     if action == SetAside::Drop && count > 0 {
         tracing::warn!(cursor = name, count, "failing transactions were dropped on request");
         context

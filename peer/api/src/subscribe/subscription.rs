@@ -1,10 +1,8 @@
 //! Starts, acknowledges and ends the subscriptions of gRPC streams and server-sent events; `deliveries` sends
 //! their events.
 //!
-//! A subscription delivers transactions by position, except that those of one origin keep its sequence order.
-//! It starts where the client asks, or at a cursor. Each subscription has a task that waits for its client
-//! between events, so a slow client slows only itself and takes the memory of at most [`EVENTS_QUEUED_MAX`]
-//! events.
+//! Each subscription has a task that waits for its client between events, so a slow client slows only itself
+//! and takes the memory of at most [`EVENTS_QUEUED_MAX`] events.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +23,6 @@ use crate::error::{ApiError, ErrorKind};
 use crate::store_reads::read_store;
 use crate::subscribe::deliveries::{Deliveries, EVENTS_QUEUED_MAX, OutgoingEvent, Tracking};
 use crate::subscribe::filter::read_subscription;
-use crate::subscribe::stream_slots::StreamSlots;
 
 /// How long a client has to send its first request (guess).
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -44,7 +41,6 @@ pub(crate) struct SubscriptionStart {
 /// Starts a subscription over gRPC. Its stream ends with the error, if there is one.
 pub(crate) fn start_grpc_stream(
     context: RequestContext,
-    slots: Arc<StreamSlots>,
     mut requests: Streaming<SubscribeRequest>,
 ) -> impl Stream<Item = Result<SubscribeEvent, Status>> + Send + 'static {
     let opening = async {
@@ -52,7 +48,7 @@ pub(crate) fn start_grpc_stream(
         let client = ClientKind::Program;
         Ok(SubscriptionRequest { open, resume: None, requests: Some(requests), client })
     };
-    let (queued, ended) = spawn(context, slots, opening, |_| {});
+    let (queued, ended) = spawn(context, opening, |_| {});
     ReceiverStream::new(queued)
         .map(|outgoing: OutgoingEvent| Ok(SubscribeEvent { event: Some(outgoing.event) }))
         .chain(
@@ -65,12 +61,11 @@ pub(crate) fn start_grpc_stream(
 /// Returns once its start position is known.
 pub(crate) async fn start_stream(
     context: RequestContext,
-    slots: Arc<StreamSlots>,
     request: SubscriptionRequest,
 ) -> Result<(SubscriptionStart, mpsc::Receiver<OutgoingEvent>, EndReason), ApiError> {
     let (start_sender, started) = oneshot::channel();
     let opening = async move { Ok(request) };
-    let (queued, ended) = spawn(context, slots, opening, |start| drop(start_sender.send(start)));
+    let (queued, ended) = spawn(context, opening, |start| drop(start_sender.send(start)));
     match started.await {
         Ok(start) => Ok((start, queued, ended)),
         Err(_) => Err(ended.await.ok().flatten().unwrap_or_else(ApiError::draining)),
@@ -84,14 +79,24 @@ pub(crate) type EndReason = oneshot::Receiver<Option<ApiError>>;
 /// Runs a subscription in its own task. Returns its events and its end.
 fn spawn(
     context: RequestContext,
-    slots: Arc<StreamSlots>,
     opening: impl Future<Output = Result<SubscriptionRequest, ApiError>> + Send + 'static,
     on_start: impl FnOnce(SubscriptionStart) + Send + 'static,
 ) -> (mpsc::Receiver<OutgoingEvent>, EndReason) {
     let (events, queued) = mpsc::channel(EVENTS_QUEUED_MAX);
     let (end, ended) = oneshot::channel();
     tokio::spawn(async move {
-        let reason = run(&context, &slots, opening, &events, on_start).await;
+        let serving = async {
+            let request = opening.await?;
+            let _share = context.streams.take(context.access.share_owner())?;
+            serve(&context, request, &events, on_start).await
+        };
+        let reason = tokio::select! {
+            biased;
+            error = wait_for_shutdown(&context) => Some(error),
+            () = events.closed() => None,
+            error = context.access.changed() => Some(error),
+            ended = serving => ended.err(),
+        };
         // Fails if the client has gone.
         let _ = end.send(reason);
     });
@@ -105,28 +110,6 @@ pub(crate) struct SubscriptionRequest {
     /// The stream of acknowledgements, over gRPC.
     pub(crate) requests: Option<Streaming<SubscribeRequest>>,
     pub(crate) client: ClientKind,
-}
-
-/// Runs until the client closes the connection (`None`) or an error ends the subscription.
-async fn run(
-    context: &RequestContext,
-    slots: &StreamSlots,
-    opening: impl Future<Output = Result<SubscriptionRequest, ApiError>>,
-    events: &mpsc::Sender<OutgoingEvent>,
-    on_start: impl FnOnce(SubscriptionStart),
-) -> Option<ApiError> {
-    let serving = async {
-        let request = opening.await?;
-        let _slot = slots.take(context.access.share_owner())?;
-        serve(context, request, events, on_start).await
-    };
-    tokio::select! {
-        biased;
-        error = wait_for_shutdown(context) => Some(error),
-        () = events.closed() => None,
-        error = context.access.changed() => Some(error),
-        ended = serving => ended.err(),
-    }
 }
 
 /// Returns the error for a subscriber when the peer stops.

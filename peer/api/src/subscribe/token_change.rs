@@ -16,14 +16,14 @@ pub(super) async fn check_keeps_progress(
     context: &RequestContext,
     open: &SubscribeOpen,
 ) -> Result<(), ApiError> {
-    let RequestContext { access, node, .. } = context;
+    let access = &context.access;
     let name = &open.cursor;
     let own = access.stored_cursor(name);
     if own == *name || access.is_on_application_port() || open.start() == Start::Position {
         return Ok(());
     }
     // The refusal must not reveal a cursor that reads only the registers of other applications.
-    let may_be_same_worker = node.store().cursor_filter(name).is_some_and(|filter| {
+    let may_be_same_worker = context.node.store().cursor_filter(name).is_some_and(|filter| {
         filter.matches_all_registers()
             || filter.registers.iter().any(|register| access.may_read(register))
             || filter.patterns.iter().any(|pattern| access.may_read_some(pattern))
@@ -32,7 +32,7 @@ pub(super) async fn check_keeps_progress(
         return Ok(());
     }
     let earlier = name.clone();
-    let read = read_store(node.store(), move |store| {
+    let read = read_store(context.node.store(), move |store| {
         if store.cursor(&own)?.is_some() { Ok(None) } else { store.cursor(&earlier) }
     });
     let Some(position) = read.await? else { return Ok(()) };

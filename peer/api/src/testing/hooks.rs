@@ -43,9 +43,9 @@ impl CommandHook {
 /// Returns the command if the main loop is to handle it. `postponed`: the submission that waits for its
 /// refusal.
 fn refuse_by_body(mut command: Command, postponed: &mut Option<Command>) -> Option<Command> {
-    let Command::Submit { body, reply, .. } = &mut command else { return Some(command) };
+    let Command::Submit { submit, reply, .. } = &mut command else { return Some(command) };
     let failed = SubmitRefused::Store(StoreFault::Failed("input/output error".to_owned()));
-    match &body.bytes()[..] {
+    match &submit.body.bytes()[..] {
         b"busy" => {
             refuse(command, SubmitRefused::Busy { pending: 4096, retry_after: Duration::from_millis(1_500) });
         }

@@ -26,6 +26,7 @@ use sorcha_peer_store::Store;
 use sorcha_peer_system::clock::wall_now;
 use sorcha_proto::v1::node_client::NodeClient;
 use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::{Channel, Endpoint};
 
@@ -58,7 +59,7 @@ pub struct TestPeer {
     pub(crate) readiness: Readiness,
     /// Stops the servers.
     pub shutdown: CancellationToken,
-    pub(crate) servers: Option<tokio::task::JoinHandle<()>>,
+    pub(crate) servers: Option<JoinHandle<()>>,
     pub(crate) running: RunningNode,
     hook: CommandHook,
     state: PathBuf,
@@ -98,34 +99,22 @@ impl TestPeer {
         let running = RunningNode::start(parts, main_loop, TEST_TIMEOUT);
 
         let shutdown = CancellationToken::new();
-        let (local, api) = listener().await;
-        let (admin, admin_address) = listener().await;
         let state = LocalApi::new(node.clone(), readiness.clone(), shutdown.clone());
         tokio::spawn(crate::monitor_problems(state.clone()));
-        let serving = super::serve_local(local, ApiAuth::default(), state.clone());
         let settings = [Setting {
             key: "limits.linksMax",
             value: "<script>alert(1)</script>".to_owned(),
             origin: Origin::Line(7),
         }];
-        let dashboard = crate::dashboard::routes(state, &settings);
-        let state = AdminState {
-            node: node.clone(),
-            metrics: running.parts.metrics.clone(),
-            readiness: readiness.clone(),
-        };
-        let admin = super::serve_admin(admin, ApiAuth::default(), state, dashboard, shutdown.clone());
-        let servers = tokio::spawn(async move {
-            let (local, admin) = tokio::join!(serving, admin);
-            local.and(admin).expect("the servers end in order");
-        });
+        let metrics = running.parts.metrics.clone();
+        let (api, admin, servers) = serve(state, ApiAuth::default(), metrics, &settings).await;
         while !readiness.is_serving() {
             tokio::task::yield_now().await;
         }
         node.problems().refresh(TEST_TIMEOUT).await;
         Self {
             api,
-            admin: admin_address,
+            admin,
             store,
             node,
             readiness,
@@ -197,7 +186,7 @@ impl TestPeer {
     }
 
     /// Serves the local API at another address too, until the shutdown.
-    pub async fn serve_also(&self, at: &ApiAddress) -> tokio::task::JoinHandle<()> {
+    pub async fn serve_also(&self, at: &ApiAddress) -> JoinHandle<()> {
         let listener = Listener::bind(at).await.expect("free");
         let state = LocalApi::new(self.node.clone(), Readiness::default(), self.shutdown.clone());
         let serving = super::serve_local(listener, ApiAuth::default(), state);
@@ -207,16 +196,13 @@ impl TestPeer {
     /// Serves both ports again with other authentication, until the shutdown. Returns the addresses of the
     /// API and the admin port.
     pub(crate) async fn serve_with(&self, auth: ApiAuth) -> (String, String) {
-        let (local, api) = listener().await;
-        let (admin, admin_address) = listener().await;
-        let node = self.node.clone();
-        let readiness = self.readiness.clone();
-        let state = LocalApi::new(node.clone(), readiness.clone(), self.shutdown.clone());
-        let dashboard = crate::dashboard::routes(state.clone(), &[]);
-        tokio::spawn(super::serve_local(local, auth.clone(), state));
-        let state = AdminState { node, metrics: Metrics::default(), readiness };
-        tokio::spawn(super::serve_admin(admin, auth, state, dashboard, self.shutdown.clone()));
-        (api, admin_address)
+        let (api, admin, _) = serve(self.new_api(), auth, Metrics::default(), &[]).await;
+        (api, admin)
+    }
+
+    /// A further state of the local API, with its own limits and cursor service.
+    pub(crate) fn new_api(&self) -> LocalApi {
+        LocalApi::new(self.node.clone(), self.readiness.clone(), self.shutdown.clone())
     }
 
     pub(crate) async fn client(&self) -> NodeClient<Channel> {
@@ -270,8 +256,27 @@ impl TestPeer {
     }
 }
 
+/// Serves the local API and the admin port. Returns their addresses and the task of both.
+pub(crate) async fn serve(
+    api: LocalApi,
+    auth: ApiAuth,
+    metrics: Metrics,
+    settings: &[Setting],
+) -> (String, String, JoinHandle<()>) {
+    let (local, local_address) = listener().await;
+    let (admin, admin_address) = listener().await;
+    let dashboard = crate::dashboard::routes(api.clone(), settings);
+    let state = AdminState { node: api.node.clone(), metrics, readiness: api.readiness.clone() };
+    let admin = super::serve_admin(admin, auth.clone(), state, dashboard, api.shutdown.clone());
+    let servers = tokio::spawn(async move {
+        let (local, admin) = tokio::join!(super::serve_local(local, auth, api), admin);
+        local.and(admin).expect("the servers end in order");
+    });
+    (local_address, admin_address, servers)
+}
+
 /// A listener on a free port, and its address.
-pub(crate) async fn listener() -> (Listener, String) {
+async fn listener() -> (Listener, String) {
     let listener = Listener::bind(&ApiAddress::Tcp(([127, 0, 0, 1], 0).into())).await.expect("a free port");
     let BoundAddress::Tcp(address) = listener.bound_address().expect("bound") else {
         panic!("TCP was asked for")
@@ -299,6 +304,20 @@ impl HttpResponse {
     /// The body as JSON; panics if it is none.
     pub fn json(&self) -> serde_json::Value {
         serde_json::from_slice(&self.body).unwrap_or_else(|error| panic!("{error}: {:?}", self.body))
+    }
+
+    /// Checks the status, and that the body contains `text`.
+    #[track_caller]
+    pub(crate) fn assert_says(&self, code: u16, text: &str) {
+        assert!(self.code == code && self.text().contains(text), "not {code} '{text}': {}", self.text());
+    }
+
+    /// Checks that the request is refused with status 400 for this field, and for this reason.
+    #[track_caller]
+    pub(crate) fn assert_invalid(&self, field: &str, reason: &str) {
+        let problem = self.json();
+        assert_eq!((self.code.as_u16(), problem["field"].as_str()), (400, Some(field)), "{problem}");
+        assert!(problem["detail"].as_str().expect("a message").contains(reason), "{problem}");
     }
 
     pub(crate) fn text(&self) -> String {
@@ -331,7 +350,12 @@ pub(crate) async fn http(
     headers: &[(&str, &str)],
     body: impl Into<Bytes>,
 ) -> HttpResponse {
-    let (parts, body) = send_request(method, address, path, headers, body).await.into_parts();
+    read_response(send_request(method, address, path, headers, body).await).await
+}
+
+/// Reads the rest of a response.
+pub(crate) async fn read_response(response: http::Response<hyper::body::Incoming>) -> HttpResponse {
+    let (parts, body) = response.into_parts();
     let body = tokio::time::timeout(TEST_TIMEOUT, body.collect()).await.expect("an end, in time");
     let body = body.expect("a whole body").to_bytes();
     HttpResponse { code: parts.status, headers: parts.headers, body }
@@ -340,6 +364,11 @@ pub(crate) async fn http(
 /// One GET.
 pub async fn get(address: &str, path: &str) -> HttpResponse {
     http(Method::GET, address, path, &[], Bytes::new()).await
+}
+
+/// One POST without headers.
+pub(crate) async fn post(address: &str, path: &str, body: impl Into<Bytes>) -> HttpResponse {
+    http(Method::POST, address, path, &[], body).await
 }
 
 /// Pseudo-random bytes, so that a misplaced chunk changes the content.

@@ -15,8 +15,9 @@ use sorcha_proto::v1::submit_part::Part;
 use tokio::sync::oneshot;
 use tonic::Code;
 
-use crate::LocalApi;
+use super::clients::stream_of;
 use crate::auth::access::Access;
+use crate::context::RequestContext;
 use crate::publish::ack_level::AckLevel;
 use crate::publish::body_budget::BodyBudget;
 use crate::publish::submit::{self, CompleteSubmission};
@@ -47,35 +48,20 @@ async fn a_durable_body_frees_its_budget_before_the_wait_for_holders() {
     const BYTES: u64 = 1 << 20;
     let peer = TestPeer::start().await;
     let body_budget = BodyBudget::new(BYTES, BYTES);
-    let api = LocalApi::new(peer.node.clone(), peer.readiness.clone(), peer.shutdown.clone());
+    let api = peer.new_api();
     let mut extensions = http::Extensions::new();
     extensions.insert(Access::Full);
-    let context = api.context(&extensions);
+    let context = RequestContext::new(&Arc::new(api), &extensions);
     let level = AckLevel::new(&peer.node, Some(1), "", 20_000).expect("a level");
     let body = body_budget.reserve(&Access::Full, noise(BYTES as usize).into()).expect("room");
-    let submitting = async {
-        let register = "r".to_owned();
-        let idempotency_key = String::new();
-        let privacy = Privacy::Optional;
-        submit::accept(
-            &context,
-            &api.holder_waits,
-            CompleteSubmission {
-                register,
-                body,
-                headers: sorcha_peer_core::headers::Headers::default(),
-                idempotency_key,
-                submitted: None,
-                level,
-                privacy,
-            },
-            None,
-            || (),
-        )
-        .await
-        .expect("accepted")
-        .answer(&peer.node)
-        .await
+    let submission = CompleteSubmission {
+        register: "r".to_owned(),
+        body,
+        headers: sorcha_peer_core::headers::Headers::default(),
+        idempotency_key: String::new(),
+        submitted: None,
+        level,
+        privacy: Privacy::Optional,
     };
     let room = async {
         while body_budget.start(&Access::Full, Some(BYTES)).is_err() {
@@ -83,7 +69,7 @@ async fn a_durable_body_frees_its_budget_before_the_wait_for_holders() {
         }
     };
     tokio::select! {
-        answer = submitting => panic!("no other peer holds it: {answer:?}"),
+        answer = submit::submit_one(&context, submission) => panic!("no other peer holds it: {answer:?}"),
         () = room => assert_eq!(*peer.store.head().borrow(), 1, "it is durable"),
     }
 }
@@ -93,9 +79,7 @@ async fn an_invalid_level_is_refused_before_the_transaction_is_accepted() {
     let peer = TestPeer::start().await;
     let check = async |query: &str, field: &str, message: &str| {
         let answer = http(Method::POST, &peer.api, &format!("/v1/transactions?{query}"), &[], "a").await;
-        let problem = answer.json();
-        assert_eq!((answer.code.as_u16(), problem["field"].as_str()), (400, Some(field)), "{problem}");
-        assert!(problem["detail"].as_str().expect("a message").contains(message), "{problem}");
+        answer.assert_invalid(field, message);
     };
     check(
         "ack=all",
@@ -158,8 +142,7 @@ async fn levels_are_the_same_over_grpc() {
     assert_eq!(refused.code(), Code::InvalidArgument);
     let start = v1::SubmitStart { holders: Some(1), wait_ms: 50, ..v1::SubmitStart::default() };
     let parts = [Part::Start(start), Part::Body("a".into()), Part::End(v1::SubmitEnd {})];
-    let parts = parts.map(|part| v1::SubmitPart { part: Some(part) });
-    let mut answers = node.submit_stream(futures::stream::iter(parts)).await.expect("a stream").into_inner();
+    let mut answers = node.submit_stream(stream_of(parts)).await.expect("a stream").into_inner();
     let answer = answers.message().await.expect("accepted").expect("an answer");
     assert!(answer.pending);
     let asked = v1::GetHoldersRequest { id: answer.id, wanted: 1, wait_ms: 0 };

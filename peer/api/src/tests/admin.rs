@@ -4,7 +4,8 @@ use http::{Method, StatusCode, header};
 use sorcha_peer_core::types::WallTime;
 use sorcha_peer_node::telemetry::readiness::Certificate;
 
-use crate::testing::{TestPeer, get, http};
+use super::clients::column;
+use crate::testing::{TestPeer, get, http, post};
 
 #[tokio::test]
 async fn metrics_are_served_in_prometheus_text_format() {
@@ -27,9 +28,7 @@ async fn readiness_checks_store_api_and_certificate() {
     let peer = TestPeer::start().await;
     let ready = get(&peer.admin, "/readyz").await;
     assert_eq!(ready.code, StatusCode::OK, "{}", ready.text());
-    let names: Vec<_> =
-        ready.json()["checks"].as_array().expect("checks").iter().map(|it| it["name"].clone()).collect();
-    assert_eq!(names, ["store", "submissions", "api", "certificate"]);
+    assert_eq!(column(&ready.json()["checks"], "name"), ["store", "submissions", "api", "certificate"]);
 
     let at = WallTime::from_unix_ms;
     peer.readiness.set_certificate(Certificate { not_before: at(0), not_after: at(1) });
@@ -54,10 +53,7 @@ async fn the_root_lists_the_pages_and_others_are_refused() {
         assert!(root.contains(page), "{page}");
     }
     assert_eq!(get(&peer.admin, "/secrets").await.code, StatusCode::NOT_FOUND);
-    assert_eq!(
-        http(Method::POST, &peer.admin, "/metrics", &[], "").await.code,
-        StatusCode::METHOD_NOT_ALLOWED
-    );
+    assert_eq!(post(&peer.admin, "/metrics", "").await.code, StatusCode::METHOD_NOT_ALLOWED);
     let foreign = http(Method::GET, &peer.admin, "/metrics", &[("Host", "evil.example")], "").await;
     assert_eq!(foreign.code, StatusCode::FORBIDDEN);
 }

@@ -1,17 +1,16 @@
 //! The log of administrative actions names each action with its actor.
 
-use std::time::Duration;
-
 use http::{Method, StatusCode};
 use sorcha_peer_node::admin_log::{AdminLog, Entry};
 use sorcha_proto::v1;
 use sorcha_proto::v1::backup_server::Backup as _;
 use tonic::Request;
 
+use super::port_fixture::until;
 use crate::auth::ApiAuth;
 use crate::backup::read::export_transaction;
 use crate::grpc::backup::BackupService;
-use crate::testing::{TEST_TIMEOUT, TestPeer, get, http};
+use crate::testing::{TestPeer, get, http, post};
 
 fn read_lines(log: &AdminLog) -> Vec<String> {
     let line = |Entry { actor, message, .. }: Entry| format!("{}: {message}", actor.verified);
@@ -74,12 +73,7 @@ async fn a_member_records_the_signer_of_a_register_that_arrives() {
     let members = vec!["paris".to_owned()];
     let request = v1::CreateRegisterRequest { name, members, ..v1::CreateRegisterRequest::default() };
     peer.client().await.create_register(request).await.expect("created");
-    let arrival = async {
-        while read_lines(paris.parts.node.admin_log()).is_empty() {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(TEST_TIMEOUT, arrival).await.expect("it arrives");
+    until("it arrives", async || !read_lines(paris.parts.node.admin_log()).is_empty()).await;
     let signed = "spiffe://test.local/test/test-peers-0: signed a version of register test.local/orders that adds paris, test-peers-0 \
                   as member; adds paris, test-peers-0 as writer; adds test-peers-0 as owner";
     assert_eq!(read_lines(paris.parts.node.admin_log()), [signed]);
@@ -97,7 +91,7 @@ async fn an_erasure_is_recorded_without_its_rehearsal() {
     let register = v1::CreateRegisterRequest { name: "orders".to_owned(), ..Default::default() };
     client.create_register(register).await.expect("created");
     let path = format!("/v1/transactions?register={name}");
-    let submitted = http(Method::POST, &peer.api, &path, &[], "secret").await.json();
+    let submitted = post(&peer.api, &path, "secret").await.json();
     let id = submitted["id"].as_str().expect("an id");
     for check_only in [true, false] {
         let request = v1::EraseRequest {
@@ -118,13 +112,7 @@ async fn an_erasure_is_recorded_without_its_rehearsal() {
 async fn a_restore_of_many_requests_is_recorded_at_its_start_and_its_end() {
     let peer = TestPeer::start().await;
     let service = BackupService::new(peer.node.clone());
-    let id = peer
-        .node
-        .transactions()
-        .submit("news".to_owned(), "text".into(), String::new())
-        .await
-        .expect("accepted")
-        .id;
+    let id = peer.submit("news", "text").await;
     let batch = export_transaction(peer.node.store(), id).await.expect("stored");
     for _ in 0..2 {
         service.restore_transactions(Request::new(batch.clone())).await.expect("restored");
@@ -139,7 +127,7 @@ async fn a_mute_and_its_end_are_recorded_unless_they_are_refused() {
     let peer = TestPeer::start().await;
     let path = "/v1/problems/mutes?code=PeerAway&subject=laptop";
     for duration in ["0", "8h"] {
-        http(Method::POST, &peer.api, &format!("{path}&duration={duration}"), &[], "").await;
+        post(&peer.api, &format!("{path}&duration={duration}"), "").await;
         http(Method::DELETE, &peer.api, path, &[], "").await;
     }
     assert_eq!(

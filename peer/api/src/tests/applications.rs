@@ -9,9 +9,11 @@ use sorcha_proto::v1;
 use sorcha_proto::v1::node_client::NodeClient;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
+use tonic::Code;
 use tonic::transport::Endpoint;
-use tonic::{Code, Request};
 
+use super::clients::{column, name, valid_path};
+use super::port_fixture::with_token;
 use crate::auth::access::Permission;
 use crate::auth::token::ApiAuth;
 use crate::rest::openapi::document;
@@ -136,10 +138,6 @@ async fn a_pattern_selects_only_what_the_application_may_read() {
     for register in ["orders", "news-1", "news-2", "newsletter", "salaries"] {
         fixture.peer.submit(register, "a").await;
     }
-    let registers = |list: &serde_json::Value| -> Vec<String> {
-        let transactions = list.as_array().expect("a list").iter();
-        transactions.map(|transaction| transaction["register"].as_str().expect("a name").to_owned()).collect()
-    };
     for (number, (token, query, expected)) in [
         ("admin", "registerPattern=news*", vec!["news-1", "news-2", "newsletter"]),
         ("admin", "register=news*", vec![]),
@@ -153,13 +151,13 @@ async fn a_pattern_selects_only_what_the_application_may_read() {
     {
         let page =
             fixture.call(token, Method::GET, &format!("/v1/transactions?latest=9&{query}")).await.json();
-        assert_eq!(registers(&page["transactions"]), expected, "{token} {query}");
+        assert_eq!(column(&page["transactions"], "register"), expected, "{token} {query}");
         let mut taken = Vec::new();
         while taken.len() < expected.len() {
             let path = format!("/v1/cursors/c{number}/take?wait=60s&{query}");
             let batch = fixture.call(token, Method::POST, &path).await.json();
             assert_ne!(batch["batch"], "", "{token} {query}");
-            taken.extend(registers(&batch["events"]));
+            taken.extend(column(&batch["events"], "register"));
         }
         assert_eq!(taken, expected, "{token} {query}");
     }
@@ -177,7 +175,7 @@ async fn a_pattern_selects_only_what_the_application_may_read() {
     ] {
         let refused =
             fixture.call("shop", Method::GET, &format!("/v1/subscribe?registerPattern={pattern}")).await;
-        assert!(refused.code == 403 && refused.text().contains(reason), "{}", refused.text());
+        refused.assert_says(403, reason);
     }
     let literal = fixture.call("admin", Method::POST, "/v1/cursors/literal/take?register=news*").await.text();
     assert!(literal.contains("give it as a pattern"), "{literal}");
@@ -237,7 +235,7 @@ async fn a_worker_that_gets_its_own_token_neither_repeats_nor_skips() {
     };
     fixture.peer.submit("orders", "billed").await;
     let batch = take("admin", "register=orders&wait=30s").await.json();
-    let done = format!("register=orders&max=0&done={}", batch["batch"].as_str().expect("a batch"));
+    let done = format!("register=orders&max=0&done={}", name(&batch));
     assert_eq!(take("admin", &done).await.json()["acknowledged"], true);
     let waiting = fixture.peer.submit("orders", "waiting").await.to_string();
 
@@ -309,8 +307,7 @@ async fn administration_needs_the_token_of_the_peer_on_both_ports() {
     let mut node = NodeClient::new(endpoint.connect().await.expect("the peer listens"));
     let refused = node.list_cursors(v1::ListCursorsRequest {}).await.expect_err("no token");
     assert_eq!(refused.code(), Code::Unauthenticated);
-    let mut request = Request::new(v1::ListBansRequest {});
-    request.metadata_mut().insert("authorization", "Bearer shop".parse().expect("a value"));
+    let request = with_token("shop", v1::ListBansRequest {});
     assert_eq!(node.list_bans(request).await.expect_err("administrative").code(), Code::PermissionDenied);
 }
 
@@ -341,13 +338,7 @@ async fn every_route_refuses_a_caller_without_its_permission() {
             Permission::Application => &[("wrong", 401)],
             Permission::Admin => &[("wrong", 401), ("shop", 403)],
         };
-        // The query is checked before the permission, so it has to be valid.
-        let parameters = document["paths"][route.path][route.method]["parameters"].as_array();
-        let required =
-            parameters.into_iter().flatten().filter(|it| it["in"] == "query" && it["required"] == true);
-        let query: Vec<_> =
-            required.map(|it| format!("{}=1", it["name"].as_str().expect("a name"))).collect();
-        let path = format!("{}?{}", route.path.replace(['{', '}'], ""), query.join("&"));
+        let path = valid_path(&document, route);
         for &(token, code) in refused {
             let method = route.method.to_uppercase().parse().expect("a method");
             let response = fixture.call(token, method, &path).await;
@@ -376,7 +367,7 @@ async fn method_path_and_query_are_checked_before_the_permission() {
 #[tokio::test]
 async fn an_open_transaction_is_read_under_a_label_that_no_private_register_has() {
     let peer = TestPeer::start().await;
-    // This peer would refuse the label, but one of an earlier version may have used it.
+    // This peer would refuse the label, but a transaction with it may be stored already.
     peer.arrive_in("test.local/orders", ("a", 3, 1), WallTime::from_unix_ms(1_000), "open").await;
     let page = get(&peer.api, "/v1/transactions?latest=5&register=test.local/orders").await.json();
     assert_eq!(page["transactions"].as_array().map(Vec::len), Some(1), "{page}");

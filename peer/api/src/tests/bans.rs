@@ -28,11 +28,7 @@ async fn bans_are_set_listed_and_lifted() {
         ("who=test-peers-0", "who", "cannot ban itself"),
         (&format!("who=bob&reason={long}"), "reason", "at most 200 characters"),
     ] {
-        let refused = post(query).await;
-        assert_eq!(refused.code, StatusCode::BAD_REQUEST, "{query}");
-        let problem = refused.json();
-        assert_eq!(problem["field"], field, "{query}");
-        assert!(problem["detail"].as_str().expect("a message").contains(message), "{problem}");
+        post(query).await.assert_invalid(field, message);
     }
 
     let delete =

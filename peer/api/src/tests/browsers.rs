@@ -6,9 +6,8 @@ use http::{Method, StatusCode};
 use http_body_util::BodyExt as _;
 use sorcha_proto::v1::SubscribeOpen;
 
-use super::order::{Reader, cursor};
-use super::port_fixture::read_response;
-use crate::testing::{TEST_TIMEOUT, TestPeer, get, http, send_request};
+use super::clients::{END, Reader, column, cursor};
+use crate::testing::{TEST_TIMEOUT, TestPeer, get, http, read_response, send_request};
 
 const CHROME: &str =
     "Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/143.0.0.0 Safari/537.36";
@@ -118,10 +117,8 @@ const BY_AN_APPLICATION: &[(&str, Headers<'_>)] = &[
     ),
 ];
 
-async fn cursors(peer: &TestPeer) -> Vec<String> {
-    let listed = get(&peer.api, "/v1/cursors").await.json();
-    let cursors = listed["cursors"].as_array().expect("a list");
-    cursors.iter().map(|cursor| cursor["name"].as_str().expect("a name").to_owned()).collect()
+async fn cursors(peer: &TestPeer) -> Vec<serde_json::Value> {
+    column(&get(&peer.api, "/v1/cursors").await.json()["cursors"], "name")
 }
 
 #[tokio::test]
@@ -129,7 +126,7 @@ async fn a_foreign_page_neither_takes_over_nor_creates_a_cursor() {
     let peer = TestPeer::start().await;
     peer.submit("r", "a").await;
     let mut application = Reader::open(&peer, cursor()).await;
-    assert_eq!(application.some(2).await, ["1", "end of what was held"]);
+    assert_eq!(application.some(2).await, ["1", END]);
     for (way, headers) in BY_A_PAGE {
         for path in ["/v1/subscribe?cursor=app", "/v1/subscribe?cursor=new&register=r"] {
             let refused = http(Method::GET, &peer.api, path, headers, "").await;
@@ -159,7 +156,7 @@ async fn a_page_of_unknown_origin_cannot_take_over_the_cursor_of_a_program() {
     let path = "/v1/subscribe?cursor=app";
     let subscribe = || send_request(Method::GET, &peer.api, path, BY_ANY_PAGE, "");
     let mut application = Reader::open(&peer, cursor()).await;
-    assert_eq!(application.some(2).await, ["1", "end of what was held"]);
+    assert_eq!(application.some(2).await, ["1", END]);
     let refused = read_response(subscribe().await).await;
     assert_eq!(refused.code, StatusCode::FORBIDDEN, "{}", refused.text());
     assert!(refused.text().contains("a program reads cursor 'app'"), "{}", refused.text());
@@ -213,7 +210,7 @@ async fn links_between_pages_work() {
 async fn a_head_request_starts_no_subscription() {
     let peer = TestPeer::start().await;
     let mut application = Reader::open(&peer, cursor()).await;
-    assert_eq!(application.next().await, "end of what was held");
+    assert_eq!(application.next().await, END);
     for (path, code) in [
         ("/v1/subscribe?cursor=app", 200),
         ("/v1/subscribe?cursor=new", 200),

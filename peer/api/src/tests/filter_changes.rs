@@ -1,7 +1,6 @@
 //! A cursor whose filter changes gets what it would have got had it named its registers from its start.
 
 use futures::future::join_all;
-use http::Method;
 use serde_json::{Value, json};
 use sorcha_peer_core::types::WallTime;
 use sorcha_peer_cursors::failover::{CursorIdentity, CursorReplica};
@@ -9,16 +8,15 @@ use sorcha_peer_store::CursorFilter;
 use sorcha_peer_system::clock::wall_now;
 use sorcha_proto::v1::{BackupRecords, SubscribeOpen};
 
-use super::order::{Reader, cursor};
+use super::clients::{END, Reader, cursor};
 use super::port_fixture::until;
 use crate::backup::cursors::NumbersCache;
 use crate::backup::restore::restore_records;
-use crate::testing::{TestPeer, get, http};
+use crate::testing::{TestPeer, get, post};
 
 const OLD: WallTime = WallTime::from_unix_ms(1_000);
 const BETWEEN: WallTime = WallTime::from_unix_ms(2_000);
 const YOUNG: WallTime = WallTime::from_unix_ms(3_000);
-const END: &str = "end of what was held";
 
 /// Stores one transaction in each register, with its position as its sequence number.
 async fn arrive(peer: &TestPeer, published: WallTime, registers: &[&str]) {
@@ -43,8 +41,7 @@ async fn process(peer: &TestPeer, registers: &[&str]) -> Vec<String> {
         events.push(event);
     }
     if let Some(last) = events.last().and_then(|event| event.rsplit('-').next()) {
-        reader.ack(last.parse().expect("a position")).await;
-        assert_eq!(reader.next().await, "acknowledged");
+        reader.ack_durably(last.parse().expect("a position")).await;
     }
     events
 }
@@ -127,7 +124,7 @@ async fn a_restored_cursor_knows_its_start_and_its_progress_under_each_filter() 
     let registers = ["news", "refunds", "news", "orders", "refunds"];
     arrive(&peer, YOUNG, &registers[..1]).await;
     let created = "/v1/cursors/app/take?register=orders&from=latest";
-    assert_eq!(http(Method::POST, &peer.api, created, &[], "").await.json()["events"], json!([]));
+    assert_eq!(post(&peer.api, created, "").await.json()["events"], json!([]));
     arrive(&peer, YOUNG, &registers[1..]).await;
     assert_eq!(process(&peer, &["orders"]).await, ["4"]);
     assert_eq!(process(&peer, &["refunds"]).await, ["2", "5"]);

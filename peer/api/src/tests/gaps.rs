@@ -10,16 +10,15 @@ use sorcha_proto::v1::SubscribeOpen;
 use sorcha_proto::v1::subscribe_open::Start;
 use tonic::Code;
 
-use super::order::{Reader, cursor};
+use super::clients::{END, Reader, cursor, name, post_to_cursor};
 use super::port_fixture::{PeerWithPort, until};
-use crate::testing::{BODY_BYTES_MAX, TEST_TIMEOUT, TestPeer, get, http, noise};
+use crate::testing::{BODY_BYTES_MAX, TestPeer, get, noise};
 
 /// Published when nothing has to stay ...
 const OLD: WallTime = WallTime::from_unix_ms(1_000);
 /// ... and when everything stays.
 const YOUNG: WallTime = WallTime::from_unix_ms(3_000);
 const BETWEEN: WallTime = WallTime::from_unix_ms(2_000);
-const END: &str = "end of what was held";
 
 /// Each is the first of an origin.
 async fn arrive(peer: &TestPeer, published: &[WallTime]) {
@@ -40,8 +39,7 @@ async fn removed_positions_are_reported_as_gaps_anywhere_in_the_log() {
     let mut reader = Reader::open(&peer, cursor()).await;
     assert_eq!(reader.some(6).await, ["gone 1-1", "1", "gone 4-4", "1", "gone 6-6", END]);
     // What is gone is acknowledged like what is there.
-    reader.ack(6).await;
-    assert_eq!(reader.next().await, "acknowledged");
+    reader.ack_durably(6).await;
     assert_eq!(peer.store.cursor("app").expect("readable"), Some(6));
 }
 
@@ -66,17 +64,13 @@ async fn a_subscriber_that_starts_at_the_earliest_gets_no_gap() {
 async fn a_transaction_removed_between_two_attempts_stays_a_gap_and_is_not_parked() {
     let peer = TestPeer::start().await;
     arrive(&peer, &[OLD]).await;
-    let take = async |query: &str| {
-        let path = format!("/v1/cursors/app/take?parkAfter=1&{query}");
-        http(Method::POST, &peer.api, &path, &[], "").await.json()
-    };
+    let take = async |query: &str| post_to_cursor(&peer, &format!("take?parkAfter=1&{query}")).await;
     assert_eq!(take("wait=20s&worker=a&lease=50ms").await["events"][0]["event"], "transaction");
     peer.expire(BETWEEN).await;
     for (result, is_open) in [("f", true), ("a", false)] {
         let batch = take("wait=20s&worker=b").await;
         assert_eq!(batch["events"][0]["event"], "gap");
-        let name = batch["batch"].as_str().expect("a name");
-        take(&format!("max=0&worker=b&results={result}&done={name}")).await;
+        take(&format!("max=0&worker=b&results={result}&done={}", name(&batch))).await;
         let shown = get(&peer.api, "/v1/cursors/app").await.json();
         assert_eq!(shown["parked"], 0);
         assert_eq!(shown["gap"] == true, is_open);
@@ -104,12 +98,7 @@ async fn a_body_removed_while_it_is_sent_is_a_gap_in_the_next_subscription() {
     let mut reader = Reader::open(&peer, cursor()).await;
     assert_eq!(reader.next().await, "1");
     peer.expire(BETWEEN).await;
-    let ended = loop {
-        match tokio::time::timeout(TEST_TIMEOUT, reader.events.message()).await.expect("in time") {
-            Ok(event) => assert!(event.is_some(), "a stream ends with its reason"),
-            Err(status) => break status,
-        }
-    };
+    let ended = reader.end().await;
     assert_eq!(ended.code(), Code::Unavailable, "which is to be tried again: {ended}");
     assert_eq!(Reader::open(&peer, cursor()).await.some(3).await, ["gone 1-1", "1", END]);
 }
@@ -129,8 +118,7 @@ async fn a_gap_is_sent_only_to_subscribers_whose_filter_matches_it() {
     arrive_in(&peer, YOUNG, &["orders"]).await;
     let mut reader = Reader::open(&peer, only("orders")).await;
     assert_eq!(reader.some(2).await, ["1", END]);
-    reader.ack(1).await;
-    assert_eq!(reader.next().await, "acknowledged");
+    reader.ack_durably(1).await;
     drop(reader);
 
     arrive_in(&peer, OLD, &["logs", "logs", "events"]).await;
@@ -189,8 +177,7 @@ async fn a_damaged_transaction_returns_only_for_the_subscriber_that_had_a_gap() 
     peer.arrive_from(("a", 3, 1), YOUNG, "first").await;
     let mut done = Reader::open(&peer, cursor()).await;
     assert_eq!(done.some(2).await, ["1", END]);
-    done.ack(1).await;
-    assert_eq!(done.next().await, "acknowledged");
+    done.ack_durably(1).await;
     for file in std::fs::read_dir(peer.state().join("store")).expect("the store").flatten() {
         if file.path().extension().is_some_and(|extension| extension == "log") {
             std::fs::write(file.path(), "").expect("emptied");

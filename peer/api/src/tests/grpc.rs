@@ -4,8 +4,8 @@ use bytes::Bytes;
 use sorcha_peer_node::assembly::EVENTS_MAX;
 use sorcha_proto::v1::submit_part::Part;
 use sorcha_proto::v1::{
-    GetStatusRequest, GetTransactionRequest, ListPeersRequest, SubmitEnd, SubmitPart, SubmitRequest,
-    SubmitStart, WatchEventsRequest,
+    GetStatusRequest, GetTransactionRequest, ListPeersRequest, SubmitEnd, SubmitRequest, SubmitStart,
+    WatchEventsRequest,
 };
 use tonic::Code;
 use tonic_health::pb::HealthCheckRequest;
@@ -14,6 +14,7 @@ use tonic_reflection::pb::v1::server_reflection_client::ServerReflectionClient;
 use tonic_reflection::pb::v1::server_reflection_request::MessageRequest;
 use tonic_reflection::pb::v1::server_reflection_response::MessageResponse;
 
+use super::clients::stream_of;
 use crate::testing::{BODY_BYTES_MAX, TEST_TIMEOUT, TestPeer, link_event, noise};
 
 fn request(register: &str, body: impl Into<Bytes>) -> SubmitRequest {
@@ -79,16 +80,16 @@ async fn a_transaction_is_read_by_its_id() {
 }
 
 fn start(body_bytes: u64) -> Part {
-    Part::Start(SubmitStart {
-        register: "r".to_owned(),
-        idempotency_key: String::new(),
-        body_bytes,
-        ..SubmitStart::default()
-    })
+    Part::Start(SubmitStart { register: "r".to_owned(), body_bytes, ..SubmitStart::default() })
 }
 
 fn body(bytes: impl Into<Bytes>) -> Part {
     Part::Body(bytes.into())
+}
+
+/// All parts of a transaction.
+fn whole(bytes: impl Into<Bytes>) -> Vec<Part> {
+    vec![start(0), body(bytes), Part::End(SubmitEnd {})]
 }
 
 /// Ids that came, and the status that the stream ended with.
@@ -101,8 +102,7 @@ async fn stream_with_window(
     window: Option<&str>,
     parts: Vec<Part>,
 ) -> (Vec<Bytes>, Option<tonic::Status>) {
-    let parts = futures::stream::iter(parts.into_iter().map(|part| SubmitPart { part: Some(part) }));
-    let mut request = tonic::Request::new(parts);
+    let mut request = tonic::Request::new(stream_of(parts));
     if let Some(window) = window {
         request.metadata_mut().insert("sorcha-window", window.parse().expect("ASCII"));
     }
@@ -128,7 +128,7 @@ async fn a_stream_of_submissions_is_answered_in_order() {
     parts.extend(large.chunks(1 << 20).map(|part| body(part.to_vec())));
     parts.push(Part::End(SubmitEnd {}));
     for number in 0..100 {
-        parts.extend([start(0), body(format!("small {number}")), Part::End(SubmitEnd {})]);
+        parts.extend(whole(format!("small {number}")));
     }
     let (ids, ended) = stream(&peer, parts).await;
     assert!(ended.is_none(), "{ended:?}");
@@ -158,7 +158,7 @@ async fn a_stream_keeps_its_order_while_other_callers_fill_the_queue_of_the_main
 }
 
 async fn assert_order_in_wide_window(peer: &TestPeer) {
-    let parts = (0..1500).flat_map(|number| [start(0), body(format!("{number}")), Part::End(SubmitEnd {})]);
+    let parts = (0..1500).flat_map(|number| whole(format!("{number}")));
     let (ids, ended) = stream_with_window(peer, Some("1024"), parts.collect()).await;
     assert!(ended.is_none(), "{ended:?}");
     let sequence = |id: &Bytes| {
@@ -174,7 +174,7 @@ async fn a_refusal_lists_exactly_the_later_submissions_that_were_accepted() {
     let peer = TestPeer::start().await;
     let bodies = ["a", "refused later", "b"].map(str::to_owned).into_iter();
     let bodies = bodies.chain((0..200).map(|number| format!("after {number}")));
-    let parts = bodies.flat_map(|text| [start(0), body(text), Part::End(SubmitEnd {})]);
+    let parts = bodies.flat_map(whole);
     let (mut ids, ended) = stream(&peer, parts.collect()).await;
     let status = ended.expect("refused");
     assert_eq!((ids.len(), status.code()), (1, Code::Unavailable), "{status}");
@@ -196,7 +196,7 @@ async fn the_window_bounds_the_submissions_accepted_after_a_refusal() {
     let parts = || {
         let bodies =
             ["refused later".to_owned()].into_iter().chain((0..200).map(|number| format!("after {number}")));
-        bodies.flat_map(|text| [start(0), body(text), Part::End(SubmitEnd {})]).collect()
+        bodies.flat_map(whole).collect()
     };
     for (window, listed) in [(Some("2"), 1..=1), (None, 1..=63), (Some(" 1024"), 1..=200)] {
         let status = stream_with_window(&peer, window, parts()).await.1.expect("refused");
@@ -214,9 +214,8 @@ async fn the_window_bounds_the_submissions_accepted_after_a_refusal() {
 #[tokio::test]
 async fn a_malformed_stream_ends_with_an_error_after_the_earlier_responses() {
     let peer = TestPeer::start().await;
-    let good = || vec![start(0), body("a"), Part::End(SubmitEnd {})];
     let check = async |tail: Vec<Part>, code: Code, message: &str| {
-        let parts = good().into_iter().chain(tail).collect();
+        let parts = whole("a").into_iter().chain(tail).collect();
         let (ids, ended) = stream(&peer, parts).await;
         let status = ended.expect("refused");
         assert_eq!((ids.len(), status.code()), (1, code), "{status}");
@@ -233,12 +232,7 @@ async fn a_malformed_stream_ends_with_an_error_after_the_earlier_responses() {
     .await;
     check(vec![start(0), body(vec![0; (1 << 20) + 1])], Code::InvalidArgument, "at most 1048576").await;
     check(vec![start(BODY_BYTES_MAX + 1)], Code::InvalidArgument, "at most 16777216").await;
-    check(
-        vec![start(0), body("busy"), Part::End(SubmitEnd {}), start(0), body("b"), Part::End(SubmitEnd {})],
-        Code::ResourceExhausted,
-        "under way",
-    )
-    .await;
+    check([whole("busy"), whole("b")].concat(), Code::ResourceExhausted, "under way").await;
 }
 
 #[tokio::test]

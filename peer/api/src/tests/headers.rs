@@ -8,20 +8,21 @@ use sorcha_proto::v1;
 use sorcha_proto::v1::submit_part::Part;
 use tonic::Code;
 
-use crate::testing::{TestPeer, get, http};
-use crate::tests::port_fixture::PeerWithPort;
+use super::clients::stream_of;
+use super::port_fixture::PeerWithPort;
+use crate::testing::{TestPeer, get, http, post};
 
 #[tokio::test]
 async fn headers_reach_lists_and_batches_and_are_absent_if_there_are_none() {
     let peer = TestPeer::start().await;
     let path = "/v1/transactions?header=Content-Type:text/plain&header=note:Zo%C3%AB:+1";
-    assert_eq!(http(Method::POST, &peer.api, path, &[], "a").await.code, 201);
+    assert_eq!(post(&peer.api, path, "a").await.code, 201);
     peer.submit("", "b").await;
     let expected = json!({ "content-type": "text/plain", "note": "Zoë: 1" });
     let page = get(&peer.api, "/v1/transactions").await.json();
     assert_eq!(page["transactions"][0]["headers"], expected);
     assert_eq!(page["transactions"][1].get("headers"), None);
-    let batch = http(Method::POST, &peer.api, "/v1/cursors/app/take?wait=30s", &[], "").await.json();
+    let batch = post(&peer.api, "/v1/cursors/app/take?wait=30s", "").await.json();
     assert_eq!(batch["events"][0]["headers"], expected);
 }
 
@@ -50,8 +51,7 @@ async fn a_submission_with_invalid_headers_is_refused() {
     let peer = TestPeer::start().await;
     let long = format!("a:{}", "x".repeat(1022));
     for header in ["", "a", ":1", "a+b:1", "a:%0A", "a:1&header=A:2", long.as_str()] {
-        let answer =
-            http(Method::POST, &peer.api, &format!("/v1/transactions?header={header}"), &[], "").await;
+        let answer = post(&peer.api, &format!("/v1/transactions?header={header}"), "").await;
         assert!(answer.code == 400 && answer.json()["field"] == "header", "{header}: {}", answer.text());
     }
     let request =
@@ -68,9 +68,8 @@ async fn grpc_takes_headers_in_a_request_and_in_a_stream() {
     let request = v1::SubmitRequest { headers: headers.clone(), ..Default::default() };
     let single = node.submit(request).await.expect("accepted").into_inner();
     let start = v1::SubmitStart { headers: headers.clone(), ..Default::default() };
-    let parts =
-        [Part::Start(start), Part::End(v1::SubmitEnd {})].map(|part| v1::SubmitPart { part: Some(part) });
-    let mut answers = node.submit_stream(futures::stream::iter(parts)).await.expect("open").into_inner();
+    let parts = [Part::Start(start), Part::End(v1::SubmitEnd {})];
+    let mut answers = node.submit_stream(stream_of(parts)).await.expect("open").into_inner();
     let streamed = answers.message().await.expect("accepted").expect("an answer");
     for response in [single, streamed] {
         assert!(response.headers_accepted);

@@ -10,8 +10,8 @@ use flate2::write::GzEncoder;
 use http::{Method, header};
 use serde_json::{Value, json};
 
-use crate::testing::{BODY_BYTES_MAX, HttpResponse, TestPeer, get, http};
-use crate::tests::port_fixture::{PeerWithPort, read_response};
+use super::port_fixture::PeerWithPort;
+use crate::testing::{BODY_BYTES_MAX, HttpResponse, TestPeer, get, http, read_response};
 
 const PATH: &str = "/v1/ingest?register=orders";
 const LINES: (&str, &str) = ("Content-Type", "application/x-ndjson");
@@ -169,7 +169,7 @@ async fn an_export_is_refused_as_lines_and_as_one_body() {
     ] {
         let response = post(&peer, &[header], body).await;
         let expected = format!("{subject} was written by `export`");
-        assert!(response.code == 400 && response.text().contains(&expected), "{}", response.text());
+        response.assert_says(400, &expected);
     }
     assert_eq!(*peer.store.head().borrow(), 0);
 }

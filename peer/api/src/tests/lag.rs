@@ -5,11 +5,9 @@ use sorcha_peer_core::types::WallTime;
 use sorcha_peer_system::clock::wall_now;
 use sorcha_proto::v1::SubscribeOpen;
 
-use super::order::{Reader, cursor};
-use super::port_fixture::{read_response, until};
-use crate::testing::{TestPeer, get, http, send_request};
-
-const END: &str = "end of what was held";
+use super::clients::{END, Reader, cursor, name, post_to_cursor};
+use super::port_fixture::until;
+use crate::testing::{TestPeer, get, http, read_response, send_request};
 
 /// `behind` of a cursor, by REST and in the figures of the admin port.
 async fn behind(peer: &TestPeer, name: &str) -> u64 {
@@ -47,8 +45,7 @@ async fn a_reader_that_has_read_its_register_is_not_behind() {
     let mut reader = Reader::open(&peer, orders()).await;
     assert_eq!(reader.some(3).await, ["1", "2", END]);
     assert_eq!(behind(&peer, "app").await, 2, "nothing is acknowledged");
-    reader.ack(2).await;
-    assert_eq!(reader.next().await, "acknowledged");
+    reader.ack_durably(2).await;
     submit(&peer, "logs", 60).await;
     assert_eq!(behind(&peer, "app").await, 0);
     drop(reader);
@@ -121,15 +118,12 @@ async fn a_cursor_beyond_the_limit_is_refused_with_advice() {
 #[tokio::test]
 async fn a_transaction_of_another_register_that_had_to_wait_leaves_no_hole_in_the_stored_cursor() {
     let peer = TestPeer::start().await;
-    let take = async |query: &str| {
-        let path = format!("/v1/cursors/app/take?register=orders&{query}");
-        http(Method::POST, &peer.api, &path, &[], "").await.json()
-    };
+    let take = async |query: &str| post_to_cursor(&peer, &format!("take?register=orders&{query}")).await;
     for (register, number) in [("logs", ("a", 3, 1)), ("logs", ("a", 3, 3)), ("orders", ("b", 3, 1))] {
         peer.arrive_in(register, number, wall_now(), "x").await;
     }
     let batch = take("wait=20s").await;
-    take(&format!("wait=50ms&done={}", batch["batch"].as_str().expect("a batch"))).await;
+    take(&format!("wait=50ms&done={}", name(&batch))).await;
     peer.arrive_in("logs", ("a", 3, 2), wall_now(), "x").await;
     until("the stored cursor has passed the order", async || {
         take("wait=50ms").await;
@@ -150,8 +144,7 @@ async fn a_stream_leaves_no_hole_whether_it_skips_before_or_after_the_acknowledg
         }
         assert_eq!(reader.next().await, "1");
         if !skips_first {
-            reader.ack(3).await;
-            assert_eq!(reader.next().await, "acknowledged");
+            reader.ack_durably(3).await;
         }
         peer.arrive_in("logs", ("a", 3, 2), wall_now(), "x").await;
         if skips_first {

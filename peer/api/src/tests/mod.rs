@@ -7,6 +7,7 @@ mod applications;
 mod backup;
 mod bans;
 mod browsers;
+mod clients;
 mod failed_reads;
 mod filter_changes;
 mod gaps;

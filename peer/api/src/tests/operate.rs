@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use http::{Request, header};
+use sorcha_peer_node::assembly::PeerPortParts;
 use sorcha_proto::v1::operate_server::SERVICE_NAME;
 use tonic::Code;
 use tower::ServiceExt as _;
 
-use crate::grpc::operate::OperateService;
+use crate::grpc::peer_port_router;
 use crate::testing::TestPeer;
 use crate::tests::method_names;
 
@@ -18,15 +19,14 @@ const EMPTY_MESSAGE: &[u8] = &[0; 5];
 #[tokio::test]
 async fn every_method_refuses_a_caller_without_a_certificate() {
     let peer = TestPeer::start().await;
-    let service = OperateService {
+    let parts = PeerPortParts {
         node: peer.node.clone(),
         tls: Arc::clone(&peer.running.parts.tls),
         readiness: peer.readiness.clone(),
         partners: sorcha_peer_node::partners::Partners::default(),
-        config_sha256: [0; 32],
         transport: Arc::default(),
     };
-    let router = service.router();
+    let router = peer_port_router(parts, [0; 32]);
     for method in method_names("Operate") {
         let request = Request::post(format!("/{SERVICE_NAME}/{method}"))
             .header(header::CONTENT_TYPE, "application/grpc")

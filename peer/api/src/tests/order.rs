@@ -6,69 +6,12 @@ use futures::future::join_all;
 use sorcha_peer_core::types::{PeerId, WallTime};
 use sorcha_peer_cursors::delivery::PREDECESSOR_WAIT;
 use sorcha_peer_system::clock::wall_now;
-use sorcha_proto::v1::subscribe_event::Event;
+use sorcha_proto::v1::SubscribeOpen;
 use sorcha_proto::v1::subscribe_open::Start;
-use sorcha_proto::v1::{SubscribeOpen, SubscribeRequest, subscribe_request};
 use sorcha_stopwatch::Stopwatch;
-use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
 
-use crate::testing::{TEST_TIMEOUT, TestPeer};
-
-pub(super) struct Reader {
-    requests: mpsc::Sender<SubscribeRequest>,
-    pub(super) events: tonic::Streaming<sorcha_proto::v1::SubscribeEvent>,
-}
-
-impl Reader {
-    pub(super) async fn open(peer: &TestPeer, open: SubscribeOpen) -> Self {
-        let (requests, queued) = mpsc::channel(8);
-        let first = SubscribeRequest { request: Some(subscribe_request::Request::Open(open)) };
-        requests.send(first).await.expect("room");
-        let events = peer.client().await.subscribe(ReceiverStream::new(queued)).await.expect("a stream");
-        Self { requests, events: events.into_inner() }
-    }
-
-    /// What comes next, in a word: the origin's number, `late 3`, `gap 1-2`, `gone 1-2` (positions),
-    /// `acknowledged`, `end of what was held`. Further parts of a body are passed over.
-    pub(super) async fn next(&mut self) -> String {
-        let event = loop {
-            let next = tokio::time::timeout(TEST_TIMEOUT, self.events.message()).await.expect("in time");
-            match next.expect("open").and_then(|event| event.event).expect("an event") {
-                Event::BodyPart(_) => {}
-                event => break event,
-            }
-        };
-        match event {
-            Event::Delivery(delivery) => {
-                let late = if delivery.late { "late " } else { "" };
-                format!("{late}{}", delivery.transaction.expect("a transaction").sequence)
-            }
-            Event::OriginGap(gap) => format!("gap {}-{}", gap.from_sequence, gap.to_sequence),
-            Event::Gap(gap) => format!("gone {}-{}", gap.from, gap.to),
-            Event::AckDurable(_) => "acknowledged".to_owned(),
-            Event::CaughtUp(_) => "end of what was held".to_owned(),
-            other @ (Event::BodyPart(_) | Event::Erasure(_)) => panic!("{other:?}"),
-        }
-    }
-
-    pub(super) async fn some(&mut self, count: usize) -> Vec<String> {
-        let mut found = Vec::new();
-        for _ in 0..count {
-            found.push(self.next().await);
-        }
-        found
-    }
-
-    pub(super) async fn ack(&mut self, position: u64) {
-        let ack = subscribe_request::Request::Ack(sorcha_proto::v1::SubscribeAck { position });
-        self.requests.send(SubscribeRequest { request: Some(ack) }).await.expect("open");
-    }
-}
-
-pub(super) fn cursor() -> SubscribeOpen {
-    SubscribeOpen { cursor: "app".to_owned(), ..SubscribeOpen::default() }
-}
+use super::clients::{END, Reader, cursor};
+use crate::testing::TestPeer;
 
 #[tokio::test]
 async fn transactions_are_delivered_in_the_sequence_order_of_their_origin() {
@@ -77,7 +20,7 @@ async fn transactions_are_delivered_in_the_sequence_order_of_their_origin() {
         peer.arrive("a", sequence).await;
     }
     let mut reader = Reader::open(&peer, SubscribeOpen::default()).await;
-    assert_eq!(reader.some(5).await, ["1", "2", "3", "4", "end of what was held"]);
+    assert_eq!(reader.some(5).await, ["1", "2", "3", "4", END]);
     peer.arrive("a", 6).await;
     peer.arrive("b", 1).await;
     assert_eq!(reader.next().await, "1", "another origin is not held up");
@@ -92,17 +35,15 @@ async fn a_delivery_acknowledged_out_of_arrival_order_is_not_repeated() {
         peer.arrive("a", sequence).await;
     }
     let mut reader = Reader::open(&peer, cursor()).await;
-    assert_eq!(reader.some(4).await, ["1", "2", "3", "end of what was held"]);
+    assert_eq!(reader.some(4).await, ["1", "2", "3", END]);
     // The delivery of number 1, which arrived second.
-    reader.ack(2).await;
-    assert_eq!(reader.next().await, "acknowledged");
+    reader.ack_durably(2).await;
     drop(reader);
     let state = peer.store.cursor_state("app").expect("readable").expect("a cursor");
     assert_eq!((state.position, state.ahead), (0, [(2, 2)].into()));
     let mut reader = Reader::open(&peer, cursor()).await;
-    assert_eq!(reader.some(3).await, ["2", "3", "end of what was held"]);
-    reader.ack(1).await;
-    assert_eq!(reader.next().await, "acknowledged");
+    assert_eq!(reader.some(3).await, ["2", "3", END]);
+    reader.ack_durably(1).await;
     assert_eq!(peer.store.cursor("app").expect("readable"), Some(3));
 }
 
@@ -111,7 +52,7 @@ async fn a_missing_sequence_number_is_a_gap_and_is_delivered_late() {
     let peer = TestPeer::start().await;
     peer.arrive("a", 1).await;
     let mut reader = Reader::open(&peer, SubscribeOpen::default()).await;
-    assert_eq!(reader.some(2).await, ["1", "end of what was held"]);
+    assert_eq!(reader.some(2).await, ["1", END]);
     let began = Stopwatch::start();
     peer.arrive("a", 3).await;
     assert_eq!(reader.some(2).await, ["gap 2-2", "3"]);
@@ -135,7 +76,7 @@ async fn an_origin_that_was_silent_for_long_is_delivered_without_delay() {
     join_all((1..=1_100).map(|sequence| peer.arrive("busy", sequence))).await;
     let latest = SubscribeOpen { start: Start::Latest.into(), ..SubscribeOpen::default() };
     let mut reader = Reader::open(&peer, latest).await;
-    assert_eq!(reader.next().await, "end of what was held");
+    assert_eq!(reader.next().await, END);
     let began = Stopwatch::start();
     peer.arrive("silent", 4).await;
     assert_eq!(reader.next().await, "4");
@@ -149,7 +90,7 @@ async fn an_origin_that_was_silent_for_long_is_delivered_without_delay() {
 async fn a_new_origin_is_delivered_from_its_first_sequence_number() {
     let peer = TestPeer::start().await;
     let mut reader = Reader::open(&peer, SubscribeOpen::default()).await;
-    assert_eq!(reader.next().await, "end of what was held");
+    assert_eq!(reader.next().await, END);
     let now = wall_now();
     for sequence in [2, 1] {
         peer.arrive_from(("new", now.as_unix_ms(), sequence), now, format!("{sequence}")).await;
@@ -197,7 +138,7 @@ async fn more_than_a_batch_that_a_late_transaction_held_back_is_delivered_once_a
     join_all((4..=601).chain([2, 3]).map(|sequence| peer.arrive("a", sequence ^ 1))).await;
     let mut reader = Reader::open(&peer, SubscribeOpen::default()).await;
     assert_eq!(reader.some(601).await, (1..=601).map(|sequence| sequence.to_string()).collect::<Vec<_>>());
-    assert_eq!(reader.next().await, "end of what was held");
+    assert_eq!(reader.next().await, END);
 }
 
 #[tokio::test]
@@ -209,7 +150,7 @@ async fn numbers_that_overtook_a_long_backlog_before_the_subscription_began_are_
     join_all((1..=2_500).map(|sequence| peer.arrive_from(("a", 1, sequence), an_hour_ago, "old"))).await;
     let latest = SubscribeOpen { start: Start::Latest.into(), ..SubscribeOpen::default() };
     let mut reader = Reader::open(&peer, latest).await;
-    assert_eq!(reader.next().await, "end of what was held");
+    assert_eq!(reader.next().await, END);
     peer.arrive_from(("a", 1, 2_504), wall_now(), "new").await;
     peer.arrive_from(("a", 1, 2_502), wall_now(), "new").await;
     assert_eq!(reader.some(2).await, ["2502", "2504"]);

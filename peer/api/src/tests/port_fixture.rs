@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Method, Response};
-use http_body_util::{BodyExt as _, Full};
+use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
@@ -25,11 +25,10 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tonic::transport::{Channel, Endpoint};
 
-use crate::admin::AdminState;
 use crate::application_port::{ApplicationPort, PortLimits};
 use crate::auth::ApiAuth;
-use crate::state::LocalApi;
-use crate::testing::{HttpResponse, TEST_TIMEOUT, TestPeer, get, listener};
+use crate::shares::{Resource, Shares};
+use crate::testing::{HttpResponse, TEST_TIMEOUT, TestPeer, get, read_response, serve};
 
 pub(crate) const AUDIENCE: &str = "sorcha.org/test/test";
 /// `shop` has a service account; the token of each other application is its name.
@@ -66,26 +65,12 @@ impl PeerWithPort {
     pub(crate) async fn start_on(change: impl FnOnce(&mut PortLimits), prepare: impl FnOnce(&Self)) -> Self {
         let peer = TestPeer::start().await;
         let directory = peer.state().join("applications");
-        let port = ApplicationPort::bind(([127, 0, 0, 1], 0).into(), directory.clone(), SUBMISSIONS_MAX);
+        let port = ApplicationPort::bind(([127, 0, 0, 1], 0).into(), directory.clone());
         let mut port = port.expect("a free port");
         change(&mut port.limits);
-        let node = peer.node.clone();
-        let readiness = peer.readiness.clone();
-        let metrics = Metrics::default();
-        let api = LocalApi::new(node.clone(), readiness.clone(), peer.shutdown.clone())
-            .with_metrics(metrics.clone());
-        let (local_listener, local) = listener().await;
-        let (admin_listener, admin) = listener().await;
-        tokio::spawn(crate::serve_local(local_listener, ApiAuth::default(), api.clone()));
-        let state = AdminState { node, metrics, readiness };
-        let dashboard = axum::Router::new();
-        tokio::spawn(crate::serve_admin(
-            admin_listener,
-            ApiAuth::default(),
-            state,
-            dashboard,
-            peer.shutdown.clone(),
-        ));
+        let mut api = peer.new_api().with_metrics(Metrics::default());
+        api.submissions = Shares::new(Resource::Submissions, SUBMISSIONS_MAX);
+        let (local, admin, _) = serve(api.clone(), ApiAuth::default(), api.metrics.clone(), &[]).await;
         let root = ApplicationRoot::generate("test", Timestamp::now()).expect("a root");
         let cluster = TokenSigner::new("first", "P-256");
         let fixture = Self { peer, address: port.address(), directory, root, cluster, local, admin };
@@ -239,10 +224,4 @@ impl RestConnection {
     ) -> HttpResponse {
         read_response(self.send(token, method, path, headers, "").await).await
     }
-}
-
-pub(crate) async fn read_response(response: Response<Incoming>) -> HttpResponse {
-    let (parts, body) = response.into_parts();
-    let body = tokio::time::timeout(TEST_TIMEOUT, body.collect()).await.expect("an end, in time");
-    HttpResponse { code: parts.status, headers: parts.headers, body: body.expect("a whole body").to_bytes() }
 }

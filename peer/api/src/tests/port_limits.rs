@@ -17,8 +17,9 @@ use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Code;
 
-use super::port_fixture::{PeerWithPort, RestConnection, read_response, until, with_token};
-use crate::testing::{BODY_BYTES_MAX, TEST_TIMEOUT, http};
+use super::clients::stream_of;
+use super::port_fixture::{PeerWithPort, RestConnection, until, with_token};
+use crate::testing::{BODY_BYTES_MAX, TEST_TIMEOUT, post, read_response};
 
 const STATUS: &str = "/v1/status";
 const SUBMIT: &str = "/v1/transactions?register=orders";
@@ -145,11 +146,7 @@ async fn an_application_with_its_share_of_connections_leaves_room_for_another() 
         assert_eq!(connection.call("payroll", Method::GET, STATUS, &[]).await.code, 200);
     }
     let refused = port.call("payroll", Method::GET, STATUS).await;
-    assert!(
-        refused.code == 429 && refused.text().contains("'payroll' has 2 connections"),
-        "{}",
-        refused.text()
-    );
+    refused.assert_says(429, "'payroll' has 2 connections");
     assert_eq!(port.call(&port.shop_token(), Method::GET, STATUS).await.code, 200);
     drop(open);
     until("room again", async || port.call("payroll", Method::GET, STATUS).await.code == 200).await;
@@ -191,7 +188,7 @@ async fn stalled_uploads_take_only_half_of_the_body_budget() {
     until("half are refused", async || port.metric(limited).await == Some(8.0)).await;
     let refused =
         read_response(port.rest().await.send("payroll", Method::POST, SUBMIT, &[], "x").await).await;
-    assert!(refused.code == 429 && refused.text().contains("has bodies of 128"), "{}", refused.text());
+    refused.assert_says(429, "has bodies of 128");
     let unary = v1::SubmitRequest { body: "x".into(), ..v1::SubmitRequest::default() };
     let refused = port.grpc().await.submit(with_token("payroll", unary)).await.expect_err("at its limit");
     assert!(refused.message().contains("has bodies of"), "{refused}");
@@ -199,7 +196,7 @@ async fn stalled_uploads_take_only_half_of_the_body_budget() {
         port.rest().await.send(&port.shop_token(), Method::POST, SUBMIT, &[], "x").await.status(),
         201
     );
-    assert_eq!(http(Method::POST, &port.local, SUBMIT, &[], "x").await.code, 201);
+    assert_eq!(post(&port.local, SUBMIT, "x").await.code, 201);
 }
 
 /// Empty transactions for `SubmitStream`.
@@ -210,9 +207,7 @@ fn parts(count: usize, holders: Option<u32>) -> impl futures::Stream<Item = v1::
         wait_ms: 600_000,
         ..v1::SubmitStart::default()
     };
-    let one =
-        [Part::Start(start), Part::End(v1::SubmitEnd {})].map(|part| v1::SubmitPart { part: Some(part) });
-    futures::stream::iter(std::iter::repeat_n(one, count).flatten())
+    stream_of(std::iter::repeat_n([Part::Start(start), Part::End(v1::SubmitEnd {})], count).flatten())
 }
 
 #[tokio::test]
@@ -228,11 +223,7 @@ async fn waits_for_holders_are_shared_too() {
     }
     let waiting = format!("{SUBMIT}&ack=1&wait=1");
     let refused = port.call("payroll", Method::POST, &waiting).await;
-    assert!(
-        refused.code == 429 && refused.text().contains("2048 submissions that are waiting"),
-        "{}",
-        refused.text()
-    );
+    refused.assert_says(429, "2048 submissions that are waiting");
     assert_eq!(port.call("payroll", Method::POST, SUBMIT).await.code, 201, "it does not wait");
     assert_eq!(port.call(&port.shop_token(), Method::POST, &waiting).await.code, 202);
 }
@@ -250,11 +241,7 @@ async fn a_rate_refuses_single_submissions_and_slows_a_stream() {
     }
     let burst = connections.iter_mut().map(|connection| connection.call("slow", Method::POST, SUBMIT, &[]));
     let refused = join_all(burst).await.into_iter().find(|response| response.code != 201).expect("refused");
-    assert!(
-        refused.code == 429 && refused.text().contains("may submit 2 transactions per second"),
-        "{}",
-        refused.text()
-    );
+    refused.assert_says(429, "may submit 2 transactions per second");
     assert_eq!(refused.headers[header::RETRY_AFTER], "1");
     assert_eq!(port.call("payroll", Method::POST, SUBMIT).await.code, 201);
 

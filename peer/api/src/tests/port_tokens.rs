@@ -12,14 +12,15 @@ use sorcha_proto::v1;
 use sorcha_service_accounts::testing::TokenSigner;
 use tonic::Code;
 
+use super::clients::{column, name, valid_path};
 use super::port_fixture::{
-    APPLICATIONS, AUDIENCE, PeerWithPort, RestConnection, account_token, read_response, until, with_token,
+    APPLICATIONS, AUDIENCE, PeerWithPort, RestConnection, account_token, until, with_token,
 };
 use crate::auth::ApiAuth;
 use crate::auth::access::Permission;
 use crate::rest::openapi::document;
 use crate::rest::routes;
-use crate::testing::{TEST_TIMEOUT, get, http};
+use crate::testing::{TEST_TIMEOUT, get, http, post, read_response};
 
 const ORDERS: &str = "/v1/transactions?register=orders";
 
@@ -47,7 +48,7 @@ async fn an_application_submits_over_rest_and_grpc_with_both_versions_of_tls() {
     );
     until("one connection is left", async || port.metric("application_connections").await == Some(1.0)).await;
     let plain = get(&port.address.to_string(), "/v1/status").await;
-    assert!(plain.code == 400 && plain.text().contains("use https://"), "{}", plain.text());
+    plain.assert_says(400, "use https://");
 }
 
 #[tokio::test]
@@ -93,13 +94,7 @@ async fn nothing_administrative_is_served() {
     let mut connection = port.rest().await;
     let document = document(&routes);
     for route in routes.iter().filter(|route| route.permission == Permission::Admin) {
-        // The query is checked before the permission, so it has to be valid.
-        let parameters = document["paths"][route.path][route.method]["parameters"].as_array();
-        let required =
-            parameters.into_iter().flatten().filter(|it| it["in"] == "query" && it["required"] == true);
-        let query: Vec<_> =
-            required.map(|it| format!("{}=1", it["name"].as_str().expect("a name"))).collect();
-        let path = format!("{}?{}", route.path.replace(['{', '}'], ""), query.join("&"));
+        let path = valid_path(&document, route);
         let method = route.method.to_uppercase().parse().expect("a method");
         let response = connection.call("payroll", method, &path, &[]).await;
         assert!(response.code == 403 && response.text().contains("local API"), "{path}: {}", response.text());
@@ -147,7 +142,7 @@ async fn a_stream_ends_with_its_token_but_a_shared_cursor_outlives_it() {
     assert_eq!(port.call(&short, Method::GET, "/v1/status").await.code, 401, "also from the cache");
     // Time for the cursor's subscription to end, if it did.
     tokio::time::sleep(Duration::from_millis(1_200)).await;
-    let done = format!("/v1/cursors/work/take?done={}", batch["batch"].as_str().expect("a batch"));
+    let done = format!("/v1/cursors/work/take?done={}", name(&batch));
     let next = port.call(&port.shop_token(), Method::POST, &done).await.json();
     assert_eq!(next["acknowledged"], true, "{next}");
 }
@@ -172,7 +167,7 @@ async fn a_token_is_replaced_without_ending_leases_or_the_streams_of_the_other_t
     read_response(old_stream).await;
     assert_eq!(status_with("payroll").await, 401);
     assert_delivers(&port, new_stream.body_mut()).await;
-    let done = format!("/v1/cursors/work/take?max=0&done={}", batch["batch"].as_str().expect("a batch"));
+    let done = format!("/v1/cursors/work/take?max=0&done={}", name(&batch));
     assert_eq!(port.call("next", Method::POST, &done).await.json()["acknowledged"], true);
 
     // A token that now belongs to another application does not keep its stream.
@@ -182,7 +177,7 @@ async fn a_token_is_replaced_without_ending_leases_or_the_streams_of_the_other_t
 
 /// Submits a salary, and reads the stream until it arrives.
 async fn assert_delivers(port: &PeerWithPort, stream: &mut hyper::body::Incoming) {
-    let receipt = http(Method::POST, &port.local, "/v1/transactions?register=salaries", &[], "").await.json();
+    let receipt = post(&port.local, "/v1/transactions?register=salaries", "").await.json();
     let mut events = String::new();
     while !events.contains(receipt["id"].as_str().expect("an id")) {
         let frame = tokio::time::timeout(TEST_TIMEOUT, stream.frame()).await.expect("in time");
@@ -255,7 +250,7 @@ async fn an_unavailable_peer_closes_the_connection() {
     let response = port.rest().await.send("payroll", Method::POST, ORDERS, &[], "draining").await;
     assert_eq!(response.status(), 503);
     assert_eq!(response.headers()[header::CONNECTION], "close");
-    let local = http(Method::POST, &port.local, ORDERS, &[], "draining").await;
+    let local = post(&port.local, ORDERS, "draining").await;
     assert!(local.code == 503 && !local.headers.contains_key(header::CONNECTION));
 }
 
@@ -301,7 +296,7 @@ async fn consumers_get_the_time_of_a_shared_key_by_the_clock_of_its_application(
         let submit = format!("/v1/transactions?register=r{key}");
         assert_eq!(connection.call("payroll", Method::POST, &submit, &headers).await.code, 201);
         let take = format!("/v1/cursors/c{key}/take?from=earliest&register=r{key}&wait=20s");
-        let batch = http(Method::POST, &port.local, &take, &[], "").await.json();
+        let batch = post(&port.local, &take, "").await.json();
         assert_eq!(batch["events"][0]["event"], "transaction", "{batch}");
         assert_eq!(batch["events"][0]["submittedUnixMs"], expected, "{batch}");
     }
@@ -325,10 +320,7 @@ async fn the_two_ports_keep_their_cursors_apart_and_the_local_file_takes_the_new
     assert_eq!(local("hashed", Method::POST, ORDERS).await.code, 201);
     assert_eq!(local(&shop, Method::POST, "/v1/cursors/near/take?from=earliest").await.code, 200);
     assert_eq!(port.call(&shop, Method::POST, "/v1/cursors/far/take?from=earliest").await.code, 200);
-    let names = |list: serde_json::Value| -> Vec<String> {
-        let cursors = list["cursors"].as_array().expect("a list").iter();
-        cursors.map(|cursor| cursor["name"].as_str().expect("a name").to_owned()).collect()
-    };
+    let names = |list: serde_json::Value| column(&list["cursors"], "name");
     assert_eq!(names(local(&shop, Method::GET, "/v1/cursors").await.json()), ["near"]);
     assert_eq!(names(port.call(&shop, Method::GET, "/v1/cursors").await.json()), ["far"]);
     assert_eq!(names(get(&port.local, "/v1/cursors").await.json()), ["shop/far", "shop:near"]);

@@ -11,8 +11,9 @@ use sorcha_peer_node::telemetry::readiness::Certificate;
 use tokio::time::{sleep, timeout};
 
 use super::port_fixture::PeerWithPort;
+use crate::context::RequestContext;
 use crate::manage::members;
-use crate::testing::{TEST_TIMEOUT, TestPeer, get, http};
+use crate::testing::{TEST_TIMEOUT, TestPeer, get, http, post};
 use crate::{LocalApi, monitor_problems, problems};
 
 const EXPIRED: Certificate =
@@ -84,17 +85,17 @@ async fn a_peer_shows_the_problems_and_the_drain_of_another() {
     };
     let api = start_api(&peer.running.parts);
     let api_of_paris = start_api(&paris.parts);
-    // Without its monitor, paris gives no list, like a peer of an earlier version.
+    // Without its monitor, paris gives no list.
     assert_eq!(problems::list(&api, true).await.expect("listed").unknown_peers, ["paris"]);
 
     paris.parts.readiness.set_certificate(EXPIRED);
     paris.parts.node.lifecycle().drain(Vec::new(), false, Duration::ZERO).await.expect("it runs");
     tokio::spawn(monitor_problems(api_of_paris));
-    let context = api.context(&http::Extensions::new());
+    let context = RequestContext::new(&Arc::new(api.clone()), &http::Extensions::new());
     let asking = async {
         loop {
             let list = problems::list(&api, true).await.expect("listed");
-            let mut members = members::list(&context, api.reports.as_deref()).await.expect("listed").members;
+            let mut members = members::list(&context).await.expect("listed").members;
             if list.unknown_peer_count == 0 && members[0].reported {
                 return (list, members.remove(0));
             }
@@ -115,7 +116,7 @@ async fn a_peer_that_is_revoked_while_it_runs_says_so_in_its_status_and_to_submi
     tls.push_denied(b"revoke test-peers-0".to_vec()).expect("taken");
     tls.reload(jiff::Timestamp::now()).expect_err("a revoked certificate is not loaded");
     assert_eq!(get(&peer.api, "/v1/status").await.json()["removed"], true);
-    let answer = http(Method::POST, &peer.api, "/v1/transactions?register=news", &[], "x").await.text();
+    let answer = post(&peer.api, "/v1/transactions?register=news", "x").await.text();
     assert!(answer.contains("reaches no other peer"), "{answer}");
 }
 
@@ -123,7 +124,7 @@ async fn a_peer_that_is_revoked_while_it_runs_says_so_in_its_status_and_to_submi
 async fn a_plain_name_in_denied_that_misses_its_peer_is_reported_with_the_likely_name() {
     let peer = TestPeer::start().await;
     let _till = peer.add_linked_peer("berlin-till-4").await;
-    let api = LocalApi::new(peer.node.clone(), peer.readiness.clone(), peer.shutdown.clone());
+    let api = peer.new_api();
     let tls = &peer.running.parts.tls;
     let whole_uri = format!("revoke {}", peer.node.identity().uri.replace("test-peers-0", "till-4"));
     for (line, is_reported) in [

@@ -74,7 +74,7 @@ async fn a_key_with_another_body_or_register_is_refused_with_the_first_id() {
     {
         let path = format!("/v1/transactions?register={register}");
         let refused = http(Method::POST, &peer.api, &path, &headers, body).await;
-        assert!(refused.code == 422 && refused.text().contains(cause), "{}", refused.text());
+        refused.assert_says(422, cause);
         assert_eq!(refused.json()["firstTransaction"], first["id"]);
 
         let request = sorcha_proto::v1::SubmitRequest {

@@ -9,6 +9,7 @@ use sorcha_peer_system::clock::wall_now;
 use sorcha_proto::v1;
 use tonic::Code;
 
+use super::clients::name;
 use crate::auth::token::ApiAuth;
 use crate::testing::{HttpResponse, TestPeer, get, http};
 
@@ -173,7 +174,7 @@ async fn a_trace_lists_the_cursors_that_select_the_transaction_with_their_progre
     peer.store.advance_cursor("archive", CursorState::at(1)).await.expect("saved");
     let take = "/v1/cursors/shipping/take?parkAfter=1";
     let batch = post(&peer.api, &format!("{take}&wait=30s"), &[]).await.json();
-    let batch = batch["batch"].as_str().expect("a batch");
+    let batch = name(&batch);
     post(&peer.api, &format!("{take}&max=0&processed=0&done={batch}&reason=no"), &[]).await;
     let expected = json!([
         {"name": "archive", "state": "passed"},

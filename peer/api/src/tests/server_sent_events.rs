@@ -4,16 +4,13 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use bytes::Bytes;
 use http::{Method, StatusCode};
-use http_body_util::{BodyExt, Empty};
+use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use hyper_util::client::legacy::Client;
-use hyper_util::rt::TokioExecutor;
 use serde_json::Value;
 use sorcha_stopwatch::Stopwatch;
 
-use crate::testing::{TEST_TIMEOUT, TestPeer, get, http, noise};
+use crate::testing::{TEST_TIMEOUT, TestPeer, get, http, noise, post, send_request};
 
 /// One event as it came.
 #[derive(Debug)]
@@ -31,14 +28,9 @@ struct Stream {
 
 impl Stream {
     async fn open(peer: &TestPeer, query: &str, last: Option<&str>) -> Self {
-        let client: Client<_, Empty<Bytes>> = Client::builder(TokioExecutor::new()).build_http();
-        let mut request = http::Request::get(format!("http://{}/v1/subscribe?{query}", peer.api));
-        if let Some(last) = last {
-            request = request.header("last-event-id", last);
-        }
-        let request = request.body(Empty::new()).expect("a valid request");
-        let response = tokio::time::timeout(TEST_TIMEOUT, client.request(request)).await.expect("in time");
-        let response = response.expect("an answer");
+        let headers = last.map(|last| ("last-event-id", last));
+        let path = format!("/v1/subscribe?{query}");
+        let response = send_request(Method::GET, &peer.api, &path, headers.as_slice(), "").await;
         assert_eq!(response.status(), StatusCode::OK);
         assert_eq!(response.headers()["content-type"], "text/event-stream");
         Self { body: response.into_body(), text: String::new() }
@@ -119,7 +111,7 @@ async fn a_cursor_is_acknowledged_by_post_and_a_fenced_reader_gets_an_error() {
     }
     let ack = async |position: u64, generation: &Value| {
         let path = format!("/v1/cursors/app/ack?position={position}&generation={generation}");
-        http(Method::POST, &peer.api, &path, &[], "").await
+        post(&peer.api, &path, "").await
     };
     let mut first = Stream::open(&peer, "cursor=app", None).await;
     let events = first.until("caught-up").await;
@@ -173,9 +165,7 @@ async fn invalid_stream_requests_are_refused() {
         let headers = [("last-event-id", last)];
         let headers = if last.is_empty() { &headers[..0] } else { &headers[..] };
         let answer = http(Method::GET, &peer.api, &format!("/v1/subscribe?{query}"), headers, "").await;
-        let problem = answer.json();
-        assert_eq!((answer.code.as_u16(), problem["field"].as_str()), (400, Some(field)), "{problem}");
-        assert!(problem["detail"].as_str().expect("a message").contains(message), "{problem}");
+        answer.assert_invalid(field, message);
     };
     check("cursor=Not%20A%20Name", "", "cursor", "is not a name").await;
     check("from=yesterday", "", "from", "write earliest, latest, a position in digits, or a time").await;

@@ -1,13 +1,13 @@
 //! Several consumers that take batches from one cursor.
 
 use futures::future::join_all;
-use http::Method;
 use serde_json::Value;
 
-use crate::testing::{TEST_TIMEOUT, TestPeer, http};
+use super::clients::post_to_cursor;
+use crate::testing::{TEST_TIMEOUT, TestPeer};
 
 async fn take(peer: &TestPeer, query: &str) -> Value {
-    http(Method::POST, &peer.api, &format!("/v1/cursors/app/take?{query}"), &[], "").await.json()
+    post_to_cursor(peer, &format!("take?{query}")).await
 }
 
 fn size(batch: &Value) -> usize {

@@ -3,8 +3,9 @@
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::testing::{HttpResponse, TestPeer, get, http};
-use crate::tests::port_fixture::{PeerWithPort, read_response};
+use super::clients::column;
+use super::port_fixture::PeerWithPort;
+use crate::testing::{HttpResponse, TestPeer, get, http, read_response};
 
 const PATH: &str = "/v1/submissions";
 
@@ -16,11 +17,6 @@ async fn post(peer: &TestPeer, query: &str, submissions: &[Value]) -> HttpRespon
 async fn post_as(port: &PeerWithPort, token: &str, submissions: &[Value]) -> HttpResponse {
     let body = json!({ "submissions": submissions }).to_string();
     read_response(port.rest().await.send(token, Method::POST, PATH, &[], body).await).await
-}
-
-/// One field of each item.
-fn column(items: &Value, field: &str) -> Vec<Value> {
-    items.as_array().expect("a list").iter().map(|item| item[field].clone()).collect()
 }
 
 fn statuses(response: &HttpResponse) -> Vec<Value> {

@@ -64,19 +64,7 @@ async fn a_body_that_grows_too_large_gets_an_error_response() {
         "POST /v1/transactions HTTP/1.1\r\nHost: {}\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n{length:x}\r\n",
         peer.api
     );
-    let end = "\r\n0\r\n\r\n";
-    let address = peer.api.clone();
-    let sending = tokio::task::spawn_blocking(move || {
-        let mut stream = TcpStream::connect(address).expect("the peer listens");
-        stream.set_read_timeout(Some(TEST_TIMEOUT)).expect("a time");
-        stream.write_all(sent.as_bytes()).expect("sent");
-        stream.write_all(&vec![b'x'; length]).expect("the peer reads on");
-        stream.write_all(end.as_bytes()).expect("the peer reads on");
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).expect("the answer is not lost");
-        answer
-    });
-    let answer = sending.await.expect("no panic");
+    let answer = send_first(&peer.api, format!("{sent}{}\r\n0\r\n\r\n", "x".repeat(length)), 0).await;
     assert!(answer.starts_with("HTTP/1.1 413 "), "{answer}");
 }
 

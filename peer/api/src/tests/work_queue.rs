@@ -1,9 +1,9 @@
 //! Leases, attempts and parked transactions of a shared cursor.
 
-use futures::future::join_all;
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 
+use super::clients::{name, start_with_orders};
 use crate::testing::{TestPeer, get, http, send_request};
 
 async fn post(peer: &TestPeer, rest: &str) -> Value {
@@ -14,10 +14,6 @@ async fn show(peer: &TestPeer, rest: &str) -> Value {
     get(&peer.api, &format!("/v1/cursors/{rest}")).await.json()
 }
 
-fn name(batch: &Value) -> &str {
-    batch["batch"].as_str().expect("a batch")
-}
-
 fn events(batch: &Value) -> &[Value] {
     batch["events"].as_array().expect("a list")
 }
@@ -25,14 +21,6 @@ fn events(batch: &Value) -> &[Value] {
 /// Position and attempt of each event.
 fn attempts(batch: &Value) -> Value {
     events(batch).iter().map(|event| json!([event["position"], event["attempt"]])).collect()
-}
-
-async fn peer_with(count: usize) -> TestPeer {
-    let peer = TestPeer::start().await;
-    for numbers in (0..count).collect::<Vec<_>>().chunks(500) {
-        join_all(numbers.iter().map(|number| peer.submit("orders", number.to_string()))).await;
-    }
-    peer
 }
 
 /// A batch with all of the first `count` transactions, which the subscription may still be reading.
@@ -48,7 +36,7 @@ async fn take_all(peer: &TestPeer, count: usize, query: &str) -> Value {
 
 #[tokio::test]
 async fn an_extended_lease_keeps_its_batch_and_saves_what_is_processed() {
-    let peer = peer_with(3).await;
+    let peer = start_with_orders(3).await;
     let batch = take_all(&peer, 3, "lease=50ms").await;
     let extend = async |query: &str| post(&peer, &format!("app/extend?batch={}&{query}", name(&batch))).await;
     assert_eq!(extend("lease=1h&processed=1").await["extended"], true);
@@ -62,7 +50,7 @@ async fn an_extended_lease_keeps_its_batch_and_saves_what_is_processed() {
 
 #[tokio::test]
 async fn one_bad_order_in_1200_is_parked_and_can_be_retried_and_dropped() {
-    let peer = peer_with(1_200).await;
+    let peer = start_with_orders(1_200).await;
     let take =
         async |done: &str| post(&peer, &format!("app/take?wait=1s&parkAfter=3&backoff=10ms&{done}")).await;
     let mut done = String::new();
@@ -100,7 +88,7 @@ async fn one_bad_order_in_1200_is_parked_and_can_be_retried_and_dropped() {
 
 #[tokio::test]
 async fn a_retried_transaction_is_parked_again_while_nothing_else_comes_and_stays_dropped() {
-    let peer = peer_with(1).await;
+    let peer = start_with_orders(1).await;
     let take =
         async |wait: &str| post(&peer, &format!("app/take?wait={wait}&parkAfter=2&backoff=10ms")).await;
     let fail =
@@ -120,7 +108,7 @@ async fn a_retried_transaction_is_parked_again_while_nothing_else_comes_and_stay
 
 #[tokio::test]
 async fn a_transaction_that_is_dropped_between_two_retries_does_not_come_again() {
-    let peer = peer_with(1).await;
+    let peer = start_with_orders(1).await;
     let fail = async |park_after: u32| {
         let batch = post(&peer, &format!("app/take?wait=20s&parkAfter={park_after}&backoff=10ms")).await;
         post(&peer, &format!("app/take?max=0&processed=0&done={}", name(&batch))).await
@@ -134,7 +122,7 @@ async fn a_transaction_that_is_dropped_between_two_retries_does_not_come_again()
 
 #[tokio::test]
 async fn leases_of_dead_consumers_are_named_and_can_be_released() {
-    let peer = peer_with(4_100).await;
+    let peer = start_with_orders(4_100).await;
     let mut leased = 0;
     while leased < 4_000 {
         leased += events(&post(&peer, "app/take?lease=1h&wait=20s").await).len();
@@ -147,7 +135,7 @@ async fn leases_of_dead_consumers_are_named_and_can_be_released() {
 
 #[tokio::test]
 async fn idle_cursors_give_up_their_place_and_continue_later() {
-    let peer = peer_with(2).await;
+    let peer = start_with_orders(2).await;
     for number in 0..300 {
         let batch = post(&peer, &format!("c{number}/take?max=1&wait=20s")).await;
         post(&peer, &format!("c{number}/take?max=0&done={}", name(&batch))).await;

@@ -69,22 +69,19 @@ pub(crate) fn read_after(
     Ok(page)
 }
 
-/// What a search for transactions looks for.
-#[derive(Debug)]
-pub(crate) struct Search {
-    pub(crate) registers: RegisterFilter,
-    /// Only transactions that arrived before this time.
-    pub(crate) until_unix_ms: Option<u64>,
-}
-
-/// The last transactions that a search finds. Blocks the thread.
-pub(crate) fn read_latest(store: &Store, count: usize, search: &Search) -> Result<Page, StoreFault> {
+/// The last transactions of these registers that arrived before `until_unix_ms`. Blocks the thread.
+pub(crate) fn read_latest(
+    store: &Store,
+    count: usize,
+    registers: &RegisterFilter,
+    until_unix_ms: Option<u64>,
+) -> Result<Page, StoreFault> {
     let head = *store.head().borrow();
-    let end = search.until_unix_ms.map_or(Ok(head), |until| position_before_time(store, until, head))?;
-    let held = if search.registers.matches_all() {
+    let end = until_unix_ms.map_or(Ok(head), |until| position_before_time(store, until, head))?;
+    let held = if registers.matches_all() {
         store.transactions_around(end, count, 0)?
     } else {
-        read_last_matching(store, end, count, &search.registers)?
+        read_last_matching(store, end, count, registers)?
     };
     Ok(Page {
         transactions: held.iter().map(view::transaction).collect(),

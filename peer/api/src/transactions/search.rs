@@ -15,12 +15,10 @@ use sorcha_peer_cursors::RegisterRule as _;
 use sorcha_peer_store::{Direction, Run, ScannedTransaction, Store};
 use sorcha_proto::{EARLY_ARRIVAL_MS, v1};
 use sorcha_text::excerpt;
-use tokio::sync::Mutex;
 
 use crate::context::RequestContext;
-use crate::error::{ApiError, ErrorKind};
+use crate::error::ApiError;
 use crate::registers::label_warnings;
-use crate::shares::Shares;
 use crate::store_reads::{is_erased, position_before_time, read_store};
 use crate::transactions::register_filter::{FILTER_MAX, RegisterFilter};
 use crate::view;
@@ -35,45 +33,30 @@ pub(crate) const MATCHES_MAX: u32 = 1_000;
 pub(crate) const MATCHES_DEFAULT: u32 = 100;
 /// A step ends after this time (guess: long against a round trip, and short for a person who watches).
 const STEP_TIME: Duration = Duration::from_millis(200);
-/// Steps that may run or wait, so that none waits for more than a few seconds.
-const QUEUED_STEPS_MAX: usize = 16;
 /// Transactions that are read at a time. Their records take a few MiB at most.
 const BATCH_MAX: usize = 512;
 /// Bytes of an excerpt, and how many of them lie before the text that was found.
 const EXCERPT_BYTES: usize = 160;
 const EXCERPT_LEAD_BYTES: u64 = 32;
 
-/// Runs the steps of all searches one at a time, so that together they take at most one processor. Cheap to
-/// clone.
-#[derive(Debug, Clone)]
-pub(crate) struct SearchQueue {
-    queued: Shares,
-    /// Locked while a step runs. Waiting steps get the lock in their order.
-    running: Arc<Mutex<()>>,
-}
-
-impl Default for SearchQueue {
-    fn default() -> Self {
-        Self { queued: Shares::new(QUEUED_STEPS_MAX), running: Arc::default() }
-    }
-}
-
 /// Runs one step of a search.
 pub(crate) async fn search(
     context: &RequestContext,
-    queue: &SearchQueue,
     request: v1::SearchRequest,
 ) -> Result<v1::SearchResponse, ApiError> {
     check_request(&request)?;
-    let RequestContext { node, access, .. } = context;
-    let registers = RegisterFilter::new(node, access, request.registers.clone(), &request.register_patterns)?;
+    let registers = RegisterFilter::new(
+        &context.node,
+        &context.access,
+        request.registers.clone(),
+        &request.register_patterns,
+    )?;
     registers.check_any_right()?;
-    let _queued = queue.queued.take(access.share_owner()).map_err(|_| {
-        ApiError::new(ErrorKind::Busy, "too many searches are running at this peer: try again in a moment")
-    })?;
-    let running = Arc::clone(&queue.running).lock_owned().await;
+    let _queued = context.searches.take(context.access.share_owner())?;
+    let running = Arc::clone(&context.search_turn).lock_owned().await;
+    let store = context.node.store();
     let context = context.clone();
-    read_store(node.store(), move |store| {
+    read_store(store, move |store| {
         let mut response = Step::new(store, &request, &registers).run()?;
         if request.start == 0 {
             response.warnings = list_warnings(&context, &request, &registers);

@@ -7,8 +7,9 @@ use sorcha_proto::v1;
 use sorcha_settings::HOLDERS_MAX;
 
 use crate::context::RequestContext;
-use crate::error::{ApiError, ErrorKind};
-use crate::publish::ack_level::{HolderWaits, parse_wait};
+use crate::error::ApiError;
+use crate::publish::ack_level::parse_wait;
+use crate::publish::holders::take_wait_permit;
 use crate::transactions::cursor_progress;
 use crate::transactions::lookup::{IdPrefix, find_transaction};
 use crate::view;
@@ -17,7 +18,6 @@ use crate::view;
 /// the wait.
 pub(crate) async fn holders(
     context: &RequestContext,
-    holder_waits: &HolderWaits,
     id: &IdPrefix,
     wanted: u64,
     wait_ms: u64,
@@ -29,9 +29,7 @@ pub(crate) async fn holders(
     }
     let wanted = if wanted == 0 { HOLDERS_MAX } else { wanted as u32 };
     let wait = if wait_ms == 0 { Duration::ZERO } else { parse_wait(wait_ms)? };
-    let _wait_slot = holder_waits.try_acquire(&context.access).map_err(|_| {
-        ApiError::new(ErrorKind::Busy, "too many requests are waiting for replication: try again in a moment")
-    })?;
+    let _permit = take_wait_permit(context)?;
     let holders = context.node.transactions().holders(id, wanted, wait).await?;
     Ok(v1::Holders { id: id.as_bytes().to_vec().into(), holders })
 }
@@ -39,7 +37,6 @@ pub(crate) async fn holders(
 /// How a transaction arrived. With `wait_ms` linked peers are asked first whether they hold it.
 pub(crate) async fn trace(
     context: &RequestContext,
-    holder_waits: &HolderWaits,
     prefix: &IdPrefix,
     wait_ms: u64,
 ) -> Result<v1::Trace, ApiError> {
@@ -49,7 +46,7 @@ pub(crate) async fn trace(
     if wait_ms > 0 {
         let linked = node.status().await?.peers_linked as u64;
         if linked > 0 {
-            holders(context, holder_waits, prefix, linked.min(HOLDERS_MAX.into()), wait_ms).await?;
+            holders(context, prefix, linked.min(HOLDERS_MAX.into()), wait_ms).await?;
         }
     }
     let way = node.history().arrival_path(&id);

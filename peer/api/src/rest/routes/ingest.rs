@@ -2,7 +2,6 @@
 
 use axum::Json;
 use axum::body::Body;
-use axum::extract::State;
 use http::{HeaderMap, StatusCode};
 use sorcha_peer_core::event::Privacy;
 use sorcha_peer_core::types::bounds::REGISTER_BYTES_MAX;
@@ -12,14 +11,13 @@ use crate::auth::token::INGEST_PATH;
 use crate::context::RequestContext;
 use crate::error::{ApiError, ErrorKind};
 use crate::ingest::{BodyFormat, Posted, gzip};
-use crate::publish::ack_level::AckLevel;
 use crate::publish::bulk::{BulkSummary, Destination, submit_all};
 use crate::publish::submit::read_caller_time;
 use crate::rest::parameters::{Parameter, ValueType};
 use crate::rest::query::Query;
-use crate::rest::route::{ApiState, JSON, Route};
+use crate::rest::route::{JSON, Route};
 use crate::rest::routes::submit::{
-    ACK, HEADER, IDEMPOTENCY_KEY, TIME, WAIT, declared_length, parse_headers, read_body, read_key,
+    ACK, HEADER, IDEMPOTENCY_KEY, TIME, WAIT, parse_headers, read_body, read_key, read_level,
 };
 
 const REGISTER: Parameter =
@@ -38,7 +36,7 @@ pub(super) fn routes() -> Vec<Route> {
     vec![
         Route::post(INGEST_PATH, "ingest", Permission::Application, ingest)
             .summary("Submit CloudEvents, JSON Lines or the body of a webhook")
-            .description("Each CloudEvent (binary, structured or batch mode) becomes a transaction, once for each source and id. So does each line of `application/x-ndjson`. Any other body becomes one transaction. `Content-Type`, `traceparent`, `tracestate` and an event's attributes are kept as headers. The body may have `Content-Encoding: gzip`, and the token may be the password of Basic authentication. Peers before 0.4.0 respond with 404.")
+            .description("Each CloudEvent (binary, structured or batch mode) becomes a transaction, once for each source and id. So does each line of `application/x-ndjson`. Any other body becomes one transaction. `Content-Type`, `traceparent`, `tracestate` and an event's attributes are kept as headers. The body may have `Content-Encoding: gzip`, and the token may be the password of Basic authentication.")
             .responds(201, JSON)
             .also_responds(OTHER_SUCCESSES)
             .binary_body()
@@ -50,7 +48,6 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 async fn ingest(
-    State(api): State<ApiState>,
     context: RequestContext,
     query: Query,
     headers: HeaderMap,
@@ -60,19 +57,18 @@ async fn ingest(
     context.access.check_write(&register)?;
     let destination = Destination {
         register: register.clone(),
-        level: AckLevel::parse(&context.node, query.given(&ACK), query.number(&WAIT))?,
+        level: read_level(&context, &query)?,
         privacy: if query.flag(&PRIVATE) { Privacy::Required } else { Privacy::Optional },
         submitted: read_caller_time(&headers),
     };
     let format = BodyFormat::detect(&headers)?;
     let is_compressed = gzip::is_compressed(&headers)?;
-    let length = declared_length(&headers);
     let idempotency_key = read_key(&headers)?.to_owned();
     let given_headers = parse_headers(&query)?;
     let posted = Posted { register, http_headers: headers, given_headers, idempotency_key };
     context.access.admit_submission()?;
-    let mut body = read_body(body, api.body_budget.start(&context.access, length)?).await?;
-    let decompressed = is_compressed.then(|| api.body_budget.start(&context.access, None)).transpose()?;
+    let mut body = read_body(&context.body_budget, &context.access, &posted.http_headers, body).await?;
+    let decompressed = is_compressed.then(|| context.body_budget.start(&context.access, None)).transpose()?;
     let splitting = tokio::task::spawn_blocking(move || {
         if let Some(output) = decompressed {
             body = gzip::decompress(&body.bytes, output)?;
@@ -83,7 +79,7 @@ async fn ingest(
     let stopped = |_| ApiError::new(ErrorKind::Unavailable, "the peer is stopping: send the request again");
     // The emptied body keeps its share of the budget, which covers the messages until they are durable.
     let (messages, _budget) = splitting.await.map_err(stopped)??;
-    let summary = submit_all(&context, &api.holder_waits, destination, messages).await?;
+    let summary = submit_all(&context, destination, messages).await?;
     let status = match (summary.pending, summary.stored) {
         (1.., _) => StatusCode::ACCEPTED,
         (0, 0) => StatusCode::OK,

@@ -1,7 +1,6 @@
 //! Routes that list problems, and set and end their mutes.
 
 use axum::Json;
-use axum::extract::State;
 use sorcha_proto::v1;
 
 use crate::auth::access::Permission;
@@ -11,7 +10,7 @@ use crate::mutes::{DURATION_MS_MAX, SUBJECT_CHARS_MAX};
 use crate::problems;
 use crate::rest::parameters::{Parameter, TEXT, ValueType, millis, text};
 use crate::rest::query::Query;
-use crate::rest::route::{ApiState, Route};
+use crate::rest::route::Route;
 
 const HOUR_MS: u64 = 3_600_000;
 
@@ -52,24 +51,16 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-async fn list_problems(State(api): State<ApiState>, query: Query) -> JsonResult<v1::Problems> {
-    Ok(Json(problems::list(&api, query.flag(&ALL)).await?))
+async fn list_problems(context: RequestContext, query: Query) -> JsonResult<v1::Problems> {
+    Ok(Json(problems::list(&context, query.flag(&ALL)).await?))
 }
 
-async fn mute_problem(
-    State(api): State<ApiState>,
-    context: RequestContext,
-    query: Query,
-) -> JsonResult<v1::Problems> {
+async fn mute_problem(context: RequestContext, query: Query) -> JsonResult<v1::Problems> {
     let code = query.text(&CODE);
     let subject = query.text(&SUBJECT);
-    Ok(Json(problems::mute(&api, &context, code, subject, query.number(&DURATION)).await?))
+    Ok(Json(problems::mute(&context, code, subject, query.number(&DURATION)).await?))
 }
 
-async fn unmute_problem(
-    State(api): State<ApiState>,
-    context: RequestContext,
-    query: Query,
-) -> JsonResult<v1::Problems> {
-    Ok(Json(problems::unmute(&api, &context, query.text(&CODE), query.text(&SUBJECT)).await?))
+async fn unmute_problem(context: RequestContext, query: Query) -> JsonResult<v1::Problems> {
+    Ok(Json(problems::unmute(&context, query.text(&CODE), query.text(&SUBJECT)).await?))
 }

@@ -12,7 +12,7 @@ use crate::auth::access::Permission;
 use crate::context::RequestContext;
 use crate::error::{ApiError, JsonResult};
 use crate::registers::{self, erasures};
-use crate::rest::extractors::{JsonBody, RegisterName};
+use crate::rest::extractors::{JsonBody, RegisterName, parse_listed_id};
 use crate::rest::parameters::{Parameter, TEXT, ValueType, number, text};
 use crate::rest::query::Query;
 use crate::rest::route::Route;
@@ -344,23 +344,10 @@ async fn erase(
     RegisterName(name): RegisterName,
     JsonBody(EraseBody { ids, reason, force }): JsonBody<EraseBody>,
 ) -> JsonResult<v1::ErasureInfo> {
-    let parse = |id: &String| {
-        let bytes = hex::decode(id.trim()).ok().filter(|bytes| bytes.len() == 32);
-        bytes.map(Into::into).ok_or_else(|| {
-            ApiError::invalid(
-                "ids",
-                format!("'{}' is not an id: write its 64 hexadecimal digits", sorcha_text::excerpt(id)),
-            )
-        })
-    };
+    let parse = |text: &String| parse_listed_id(text.trim()).map(|id| id.as_bytes().to_vec().into());
     let ids = ids.iter().map(parse).collect::<Result<_, _>>()?;
-    Ok(Json(
-        erasures::erase(
-            &context,
-            v1::EraseRequest { name, ids, reason, force, ..v1::EraseRequest::default() },
-        )
-        .await?,
-    ))
+    let request = v1::EraseRequest { name, ids, reason, force, ..v1::EraseRequest::default() };
+    Ok(Json(erasures::erase(&context, request).await?))
 }
 
 async fn list_erasures(

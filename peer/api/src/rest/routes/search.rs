@@ -4,16 +4,14 @@
 //! `Origin` header, and that page could tell from the time of the response whether a text was found.
 
 use axum::Json;
-use axum::extract::State;
 use sorcha_proto::v1;
-use sorcha_text::parse_time;
 
 use crate::auth::access::Permission;
 use crate::context::RequestContext;
-use crate::error::{ApiError, JsonResult};
+use crate::error::JsonResult;
 use crate::rest::parameters::{Parameter, TEXT, ValueType, number};
 use crate::rest::query::Query;
-use crate::rest::route::{ApiState, Route};
+use crate::rest::route::Route;
 use crate::rest::routes::subscribe::{REGISTER, REGISTER_PATTERN};
 use crate::transactions::search::{self, MATCHES_DEFAULT, MATCHES_MAX, TERM_CHARS_MAX, TERMS_MAX};
 
@@ -50,32 +48,17 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-async fn search_transactions(
-    State(api): State<ApiState>,
-    context: RequestContext,
-    query: Query,
-) -> JsonResult<v1::SearchResponse> {
+async fn search_transactions(context: RequestContext, query: Query) -> JsonResult<v1::SearchResponse> {
     let request = v1::SearchRequest {
-        texts: read_all(&query, &WANTED_TEXT),
-        headers: read_all(&query, &HEADER),
-        registers: read_all(&query, &REGISTER),
-        register_patterns: read_all(&query, &REGISTER_PATTERN),
-        from_unix_ms: read_time(&query, &FROM)?.unwrap_or(0),
-        until_unix_ms: read_time(&query, &UNTIL)?,
+        texts: query.texts(&WANTED_TEXT),
+        headers: query.texts(&HEADER),
+        registers: query.texts(&REGISTER),
+        register_patterns: query.texts(&REGISTER_PATTERN),
+        from_unix_ms: query.time(&FROM)?.unwrap_or(0),
+        until_unix_ms: query.time(&UNTIL)?,
         oldest_first: query.flag(&OLDEST_FIRST),
         start: query.number(&START),
         limit: query.number(&LIMIT) as u32,
     };
-    Ok(Json(search::search(&context, &api.searches, request).await?))
-}
-
-fn read_all(query: &Query, parameter: &Parameter) -> Vec<String> {
-    query.values(parameter).map(str::to_owned).collect()
-}
-
-fn read_time(query: &Query, parameter: &Parameter) -> Result<Option<u64>, ApiError> {
-    let Some(text) = query.given(parameter) else { return Ok(None) };
-    let name = parameter.name;
-    let unix_ms = parse_time(text).map_err(|error| ApiError::invalid(name, format!("{name}: {error}")))?;
-    Ok(Some(u64::try_from(unix_ms).unwrap_or(0)))
+    Ok(Json(search::search(&context, request).await?))
 }

@@ -1,7 +1,6 @@
 //! Routes that show the peer and its network: status, peers, members and events.
 
 use axum::Json;
-use axum::extract::State;
 use axum::response::sse::{self, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use futures::StreamExt;
@@ -13,7 +12,7 @@ use crate::error::JsonResult;
 use crate::manage::{admin_events, members, status};
 use crate::rest::parameters::{Parameter, TEXT, ValueType, number};
 use crate::rest::query::Query;
-use crate::rest::route::{ApiState, Route};
+use crate::rest::route::Route;
 
 const RECENT: Parameter = Parameter::query("recent", number(0, u64::MAX, Some(0)))
     .description("Start with this many past events. Events of single transactions are not kept");
@@ -79,11 +78,8 @@ async fn list_peers(context: RequestContext) -> JsonResult<v1::ListPeersResponse
     Ok(Json(status::peers(&context).await?))
 }
 
-async fn list_members(
-    State(api): State<ApiState>,
-    context: RequestContext,
-) -> JsonResult<v1::MembersResponse> {
-    Ok(Json(members::list(&context, api.reports.as_deref()).await?))
+async fn list_members(context: RequestContext) -> JsonResult<v1::MembersResponse> {
+    Ok(Json(members::list(&context).await?))
 }
 
 async fn watch_events(context: RequestContext, query: Query) -> Response {
@@ -96,7 +92,7 @@ async fn watch_events(context: RequestContext, query: Query) -> Response {
 async fn list_admin_events(context: RequestContext, query: Query) -> JsonResult<v1::AdminEvents> {
     let request = v1::ListAdminEventsRequest {
         recent: Some(query.number(&RECENT_ACTIONS) as u32),
-        kinds: query.values(&KIND).map(str::to_owned).collect(),
+        kinds: query.texts(&KIND),
     };
     Ok(Json(admin_events::list(&context.node, request).await?))
 }

@@ -2,7 +2,6 @@
 
 use axum::Json;
 use axum::body::Body;
-use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use futures::StreamExt;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
@@ -12,16 +11,17 @@ use sorcha_peer_core::types::bounds::REGISTER_BYTES_MAX;
 use sorcha_proto::v1;
 use sorcha_text::excerpt;
 
-use crate::auth::access::Permission;
+use crate::auth::access::{Access, Permission};
 use crate::context::RequestContext;
 use crate::error::ApiError;
 use crate::publish::ack_level::{AckLevel, WAIT_MS_DEFAULT, WAIT_MS_MAX};
-use crate::publish::body_budget::{BufferedBody, IncomingBody, part_timed_out};
-use crate::publish::submit::{self, CompleteSubmission};
+use crate::publish::body_budget::{BodyBudget, BufferedBody};
+use crate::publish::submit::{
+    CompleteSubmission, SubmissionAnswer, failover_headers, read_caller_time, submit_one,
+};
 use crate::rest::parameters::{Parameter, ValueType, millis, text};
 use crate::rest::query::Query;
-use crate::rest::route::{ApiState, JSON, Route};
-use crate::state::LocalApi;
+use crate::rest::route::{JSON, Route};
 
 /// Characters of an idempotency key.
 pub(super) const KEY_CHARS_MAX: usize = 64;
@@ -52,6 +52,9 @@ const OTHER_SUCCESSES: &[(u16, &str)] = &[
 ];
 
 pub(super) fn routes() -> Vec<Route> {
+    let submit_any = |context, query, headers, body| submit(context, query, headers, body, Privacy::Optional);
+    let submit_private =
+        |context, query, headers, body| submit(context, query, headers, body, Privacy::Required);
     vec![
         Route::post("/v1/transactions", "submit", Permission::Application, submit_any)
             .summary("Submit a transaction")
@@ -76,58 +79,36 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-async fn submit_any(
-    State(api): State<ApiState>,
+async fn submit(
     context: RequestContext,
     query: Query,
     headers: HeaderMap,
-    body: Body,
-) -> Result<Response, ApiError> {
-    read_and_submit(&api, &context, &query, &headers, body, Privacy::Optional).await
-}
-
-async fn submit_private(
-    State(api): State<ApiState>,
-    context: RequestContext,
-    query: Query,
-    headers: HeaderMap,
-    body: Body,
-) -> Result<Response, ApiError> {
-    read_and_submit(&api, &context, &query, &headers, body, Privacy::Required).await
-}
-
-async fn read_and_submit(
-    api: &LocalApi,
-    context: &RequestContext,
-    query: &Query,
-    headers: &HeaderMap,
     body: Body,
     privacy: Privacy,
 ) -> Result<Response, ApiError> {
     // Before the body is read.
     context.access.check_write(query.text(&REGISTER))?;
-    let level = AckLevel::parse(&context.node, query.given(&ACK), query.number(&WAIT))?;
-    let key = read_key(headers)?;
-    let attached = add_content_type(parse_headers(query)?, headers);
+    let level = read_level(&context, &query)?;
+    let key = read_key(&headers)?;
+    let attached = add_content_type(parse_headers(&query)?, &headers);
     context.access.admit_submission()?;
-    let incoming = api.body_budget.start(&context.access, declared_length(headers))?;
-    let register = query.text(&REGISTER).to_owned();
-    let body = read_body(body, incoming).await?;
     let submission = CompleteSubmission {
-        register,
-        body,
+        register: query.text(&REGISTER).to_owned(),
+        body: read_body(&context.body_budget, &context.access, &headers, body).await?,
         headers: attached,
         idempotency_key: key.to_owned(),
-        submitted: submit::read_caller_time(headers),
+        submitted: read_caller_time(&headers),
         level,
         privacy,
     };
-    let durable = submit::accept(context, &api.holder_waits, submission, None, || ()).await?;
-    let answer = durable.answer(&context.node).await;
-    let failover = submit::failover_headers([&answer]);
-    let response = answer.response;
-    let location = format!("/v1/transactions/{}", hex::encode(&response.id));
-    Ok((status_of(&response), [(header::LOCATION, location)], failover, Json(response)).into_response())
+    let SubmissionAnswer { response, is_stranded } = submit_one(&context, submission).await?;
+    let location = [(header::LOCATION, format!("/v1/transactions/{}", hex::encode(&response.id)))];
+    Ok((status_of(&response), location, failover_headers(is_stranded), Json(response)).into_response())
+}
+
+/// The level that the parameters `ack` and `wait` give.
+pub(super) fn read_level(context: &RequestContext, query: &Query) -> Result<AckLevel, ApiError> {
+    AckLevel::parse(&context.node, query.given(&ACK), query.number(&WAIT))
 }
 
 /// The header `Idempotency-Key`; empty if the request has none. Its other common spellings count too, because
@@ -163,17 +144,17 @@ fn add_content_type(given: Headers, request: &HeaderMap) -> Headers {
     Headers::new(given.pairs().chain([("content-type", stated)])).unwrap_or(given)
 }
 
-/// The `Content-Length` of a request.
-pub(super) fn declared_length(headers: &HeaderMap) -> Option<u64> {
-    headers.get(header::CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
-}
-
-/// Reads the body of a request within its share of the memory budget.
-pub(super) async fn read_body(body: Body, mut incoming: IncomingBody) -> Result<BufferedBody, ApiError> {
+/// Reads the body of a request within its caller's share of the memory budget.
+pub(super) async fn read_body(
+    budget: &BodyBudget,
+    access: &Access,
+    headers: &HeaderMap,
+    body: Body,
+) -> Result<BufferedBody, ApiError> {
+    let declared = headers.get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
+    let mut incoming = budget.start(access, declared)?;
     let mut parts = body.into_data_stream();
-    while let Some(part) =
-        tokio::time::timeout(incoming.part_timeout(), parts.next()).await.map_err(|_| part_timed_out())?
-    {
+    while let Some(part) = incoming.await_part(parts.next()).await? {
         let ended = |_| ApiError::invalid("body", "the body ended before its announced length");
         incoming.push(&part.map_err(ended)?)?;
     }
@@ -194,8 +175,6 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::auth::access::Access;
-    use crate::publish::body_budget::BodyBudget;
 
     #[tokio::test(start_paused = true)]
     async fn a_slow_upload_may_stall_for_longer_than_a_new_one() {
@@ -206,8 +185,9 @@ mod tests {
                 tokio::time::sleep(Duration::from_secs(seconds)).await;
                 std::io::Result::Ok("part")
             });
-            let incoming = BodyBudget::new(1024, 1 << 20).start(&Access::Full, None).expect("room");
-            assert_eq!(read_body(Body::from_stream(parts), incoming).await.is_ok(), is_read, "{pauses:?}");
+            let budget = BodyBudget::new(1024, 1 << 20);
+            let read = read_body(&budget, &Access::Full, &HeaderMap::new(), Body::from_stream(parts)).await;
+            assert_eq!(read.is_ok(), is_read, "{pauses:?}");
         }
     }
 }

@@ -2,10 +2,8 @@
 
 use axum::Json;
 use axum::body::Body;
-use axum::extract::State;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use futures::StreamExt as _;
 use futures::future::join_all;
 use http::HeaderMap;
 use sorcha_peer_core::event::Privacy;
@@ -16,16 +14,16 @@ use sorcha_text::excerpt;
 use crate::auth::access::{Access, Permission};
 use crate::context::RequestContext;
 use crate::error::ApiError;
-use crate::publish::ack_level::{AckLevel, HolderWaits};
+use crate::publish::ack_level::AckLevel;
 use crate::publish::body_budget::BufferedBody;
-use crate::publish::pipeline::{Pipeline, is_temporary};
+use crate::publish::pipeline::{is_temporary, submit_each};
 use crate::publish::submit::{
     CompleteSubmission, DurableSubmission, SubmissionAnswer, failover_headers, read_caller_time,
 };
 use crate::rest::extractors::parse_json;
 use crate::rest::query::Query;
-use crate::rest::route::{ApiState, Route};
-use crate::rest::routes::submit::{ACK, KEY_CHARS_MAX, TIME, WAIT, declared_length, read_body, status_of};
+use crate::rest::route::Route;
+use crate::rest::routes::submit::{ACK, KEY_CHARS_MAX, TIME, WAIT, read_body, read_level, status_of};
 use crate::rest::submissions_json::{
     AcceptedSubmission, SubmissionJson, SubmissionList, SubmissionResult, SubmissionResults,
 };
@@ -46,41 +44,24 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 async fn submit_many(
-    State(api): State<ApiState>,
     context: RequestContext,
     query: Query,
     headers: HeaderMap,
     body: Body,
 ) -> Result<(HeaderMap, Json<SubmissionResults>), ApiError> {
-    let level = AckLevel::parse(&context.node, query.given(&ACK), query.number(&WAIT))?;
-    let incoming = api.body_budget.start_batch(&context.access, declared_length(&headers))?;
-    let mut request = read_body(body, incoming).await?;
+    let level = read_level(&context, &query)?;
+    let mut request = read_body(&context.body_budget.for_batch(), &context.access, &headers, body).await?;
     // The text is freed here. Its share of the budget covers the bodies until they are durable.
     let list: SubmissionList = parse_json(&std::mem::take(&mut request.bytes))?;
-    let mut outcomes =
-        accept_all(&context, &api.holder_waits, list.submissions, level, read_caller_time(&headers)).await;
+    let submitted = read_caller_time(&headers);
+    let prepare = |next| admit(&context.access, next, level, submitted);
+    let mut outcomes = submit_each(&context, list.submissions, prepare).await;
     drop(request);
     repeat_temporary_refusal(&mut outcomes);
     let answers = join_all(outcomes.into_iter().map(|outcome| await_answer(&context.node, outcome))).await;
-    let failover = failover_headers(answers.iter().flatten());
+    let failover = failover_headers(answers.iter().flatten().any(|answer| answer.is_stranded));
     let results = answers.into_iter().map(into_result).collect();
     Ok((failover, Json(SubmissionResults { results })))
-}
-
-/// Returns when each submission is durable or refused.
-async fn accept_all(
-    context: &RequestContext,
-    holder_waits: &HolderWaits,
-    submissions: Vec<SubmissionJson>,
-    level: AckLevel,
-    submitted: Option<WallTime>,
-) -> Vec<Outcome> {
-    let pipeline = &Pipeline::new(context, holder_waits);
-    let access = &context.access;
-    let started = futures::stream::iter(submissions)
-        .map(move |next| pipeline.submit(move || admit(access, next, level, submitted)));
-    let outcomes = started.buffered(pipeline.window()).boxed();
-    outcomes.collect().await
 }
 
 /// Checks a submission, and counts it against the application's rate.

@@ -4,10 +4,8 @@
 //! Each event has a name and a line of JSON. A client without a cursor resumes with the id of its last event
 //! (`Last-Event-ID`), as browsers do by themselves; one with a cursor resumes after its last acknowledgement.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::State;
 use axum::response::sse::{self, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use futures::StreamExt;
@@ -27,7 +25,7 @@ use crate::registers::label_warnings;
 use crate::rest::event_json::describe;
 use crate::rest::parameters::{Parameter, TEXT, ValueType, text};
 use crate::rest::query::Query;
-use crate::rest::route::{ApiState, Route};
+use crate::rest::route::Route;
 use crate::subscribe::client_kind::check_subscription_request;
 use crate::subscribe::deliveries::OutgoingEvent;
 use crate::subscribe::filter::CURSOR_CHARS_MAX;
@@ -75,12 +73,7 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-async fn subscribe(
-    State(api): State<ApiState>,
-    context: RequestContext,
-    query: Query,
-    headers: HeaderMap,
-) -> Result<Response, ApiError> {
+async fn subscribe(context: RequestContext, query: Query, headers: HeaderMap) -> Result<Response, ApiError> {
     let client = check_subscription_request(&headers, !query.text(&CURSOR).is_empty())?;
     let open = parse_open(query.text(&CURSOR), &query)?;
     let resume = headers.get("last-event-id").map(|value| {
@@ -92,8 +85,7 @@ async fn subscribe(
     let cursor = open.cursor.clone();
     let warning = label_warnings::for_subscription(&context, &open);
     let request = SubscriptionRequest { open, resume, requests: None, client };
-    let (start, queued, ended) =
-        subscription::start_stream(context, Arc::clone(&api.streams), request).await?;
+    let (start, queued, ended) = subscription::start_stream(context, request).await?;
     let mut open = json!({ "cursor": cursor, "generation": start.generation, "position": start.position });
     if let Some(warning) = warning {
         open["warning"] = warning.into();
@@ -120,9 +112,9 @@ async fn describe_stream(query: Query, headers: HeaderMap) -> Result<Response, A
 pub(super) fn parse_open(cursor: &str, query: &Query) -> Result<SubscribeOpen, ApiError> {
     let mut open = SubscribeOpen {
         cursor: cursor.to_owned(),
-        registers: query.values(&REGISTER).map(str::to_owned).collect(),
-        register_patterns: query.values(&REGISTER_PATTERN).map(str::to_owned).collect(),
-        origins: query.values(&ORIGIN).map(str::to_owned).collect(),
+        registers: query.texts(&REGISTER),
+        register_patterns: query.texts(&REGISTER_PATTERN),
+        origins: query.texts(&ORIGIN),
         headers_only: query.text(&BODIES) == "none",
         take_over: query.flag(&TAKE_OVER),
         erasures: query.flag(&ERASURES),

@@ -2,13 +2,11 @@
 
 use axum::Json;
 use axum::body::Body;
-use axum::extract::State;
 use axum::response::Response;
 use http::{HeaderValue, header};
 use sorcha_peer_core::types::bounds::REGISTER_BYTES_MAX;
 use sorcha_proto::v1;
 use sorcha_settings::HOLDERS_MAX;
-use sorcha_text::parse_time;
 
 use crate::auth::access::Permission;
 use crate::context::RequestContext;
@@ -16,10 +14,10 @@ use crate::error::{ApiError, JsonResult};
 use crate::publish::ack_level::WAIT_MS_MAX;
 use crate::rest::parameters::{Parameter, TEXT, ValueType, millis, number, text};
 use crate::rest::query::Query;
-use crate::rest::route::{ApiState, Route};
+use crate::rest::route::Route;
 use crate::store_reads::{BodyReader, check_not_erased, read_store};
 use crate::transactions::lookup::{self, IdPrefix};
-use crate::transactions::pages::{self, Page, Search};
+use crate::transactions::pages::{self, Page};
 use crate::transactions::register_filter::{FILTER_MAX, RegisterFilter};
 use crate::transactions::trace;
 use crate::view;
@@ -102,23 +100,18 @@ async fn list_transactions(context: RequestContext, query: Query) -> JsonResult<
     if latest > 0 && query.given(&AFTER).is_some() {
         return Err(ApiError::invalid("latest", "'latest' and 'after' exclude each other: use one of them"));
     }
-    let until = query.given(&UNTIL).map(|text| {
-        let time = parse_time(text).map_err(|error| ApiError::invalid("until", format!("until: {error}")));
-        time.map(|unix_ms| u64::try_from(unix_ms).unwrap_or(0))
-    });
-    let named = query.values(&REGISTER).map(str::to_owned).collect();
-    let patterns: Vec<String> = query.values(&REGISTER_PATTERN).map(str::to_owned).collect();
+    let patterns = query.texts(&REGISTER_PATTERN);
     if latest == 0 && !patterns.is_empty() {
         return Err(ApiError::invalid("latest", "'registerPattern' needs 'latest', such as latest=50"));
     }
-    let registers = RegisterFilter::new(&context.node, &context.access, named, &patterns)?;
-    let search = Search { registers, until_unix_ms: until.transpose()? };
-    if latest == 0 && (query.given(&REGISTER).is_some() || search.until_unix_ms.is_some()) {
+    let registers = RegisterFilter::new(&context.node, &context.access, query.texts(&REGISTER), &patterns)?;
+    let until_unix_ms = query.time(&UNTIL)?;
+    if latest == 0 && (query.given(&REGISTER).is_some() || until_unix_ms.is_some()) {
         return Err(ApiError::invalid("latest", "'register' and 'until' need 'latest', such as latest=50"));
     }
     let page = read_store(context.node.store(), move |store| match latest {
-        0 => pages::read_after(store, after, limit as usize, &search.registers),
-        count => pages::read_latest(store, count as usize, &search),
+        0 => pages::read_after(store, after, limit as usize, &registers),
+        count => pages::read_latest(store, count as usize, &registers, until_unix_ms),
     });
     Ok(Json(page.await?))
 }
@@ -143,22 +136,12 @@ async fn get_body(context: RequestContext, id: IdPrefix) -> Result<Response, Api
     Ok(response)
 }
 
-async fn get_holders(
-    State(api): State<ApiState>,
-    context: RequestContext,
-    id: IdPrefix,
-    query: Query,
-) -> JsonResult<v1::Holders> {
+async fn get_holders(context: RequestContext, id: IdPrefix, query: Query) -> JsonResult<v1::Holders> {
     let wanted = query.number(&WANTED);
     let wait_ms = query.number(&HOLDERS_WAIT);
-    Ok(Json(trace::holders(&context, &api.holder_waits, &id, wanted, wait_ms).await?))
+    Ok(Json(trace::holders(&context, &id, wanted, wait_ms).await?))
 }
 
-async fn trace_transaction(
-    State(api): State<ApiState>,
-    context: RequestContext,
-    id: IdPrefix,
-    query: Query,
-) -> JsonResult<v1::Trace> {
-    Ok(Json(trace::trace(&context, &api.holder_waits, &id, query.number(&TRACE_WAIT)).await?))
+async fn trace_transaction(context: RequestContext, id: IdPrefix, query: Query) -> JsonResult<v1::Trace> {
+    Ok(Json(trace::trace(&context, &id, query.number(&TRACE_WAIT)).await?))
 }
