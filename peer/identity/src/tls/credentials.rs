@@ -34,7 +34,6 @@ pub struct Credentials {
     pub files_digest: FilesDigest,
     /// Bans and revocations.
     pub deny_list: DenyList,
-    /// The identity of this peer.
     pub uri: SpiffeId,
     /// Whether a roster lists the members of the network.
     pub has_roster: bool,
@@ -136,17 +135,14 @@ impl Credentials {
 /// Why the files were not loaded. The credentials in use stay in use.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
-    /// A file cannot be read.
     #[error(transparent)]
     File(#[from] FileError),
-    /// The content of a file is invalid.
     #[error("{}: {reason}", path.display())]
     Invalid {
         path: PathBuf,
         /// What is wrong, and what to do.
         reason: String,
     },
-    /// A self-signed certificate could not be created.
     #[error("cannot create a self-signed certificate: {0}")]
     SelfSigned(String),
     /// The TLS library refuses a certificate that passed all checks.
@@ -163,7 +159,6 @@ impl TlsError {
 /// The bans and revocations of one text.
 #[derive(Debug, Clone, Default)]
 pub struct DenyList {
-    /// What it denies.
     pub denied: Denied,
     /// SHA-256 of the text.
     pub sha256: [u8; 32],

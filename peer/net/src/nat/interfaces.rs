@@ -19,7 +19,6 @@ pub struct LocalAddress {
     /// Name of its interface.
     #[serde(rename = "name")]
     pub interface: String,
-    /// IPv4 or IPv6.
     pub address: IpAddr,
     /// From where it can be reached.
     #[serde(serialize_with = "serialize_scope")]

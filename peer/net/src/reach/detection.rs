@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all, pending};
-use sorcha_peer_core::address::Reachability;
+use sorcha_peer_core::address::{DialBackResults, Reachability};
 use sorcha_peer_core::types::Address;
 use sorcha_peer_core::view::PeerView;
 use sorcha_settings::NatSection;
@@ -35,9 +35,7 @@ const NAT_CHECK_INTERVAL: Duration = Duration::from_secs(3600);
 /// From the peer's configuration.
 #[derive(Debug, Clone)]
 pub struct Settings {
-    /// Where the peer listens.
     pub listen: SocketAddr,
-    /// `nat`.
     pub nat: NatSection,
     /// `state.directory`, for the nonce of the port mapping.
     pub state_directory: PathBuf,
@@ -146,7 +144,7 @@ impl<P: Fn(Vec<Address>) + Sync> Detector<P> {
         let mut results = self.transport.subscribe_dialled_addresses();
         loop {
             match results.recv().await {
-                Ok(result) => self.handle.add_result(result),
+                Ok(result) => self.handle.update_dial_backs(|dial_backs, now| dial_backs.add(result, now)),
                 Err(broadcast::error::RecvError::Lagged(_)) => {}
                 Err(broadcast::error::RecvError::Closed) => return pending().await,
             }
@@ -183,8 +181,10 @@ impl<P: Fn(Vec<Address>) + Sync> Detector<P> {
                     "others cannot dial this peer; it takes part through the links that it dials: {error}"
                 );
             }
-            handle.add_answer(result);
-            handle.note_request(settings.refresh);
+            handle.update_dial_backs(|dial_backs, now| {
+                dial_backs.add_answer(result, now);
+                dial_backs.note_request(now, settings.refresh);
+            });
             self.publish_changes();
         }
     }
@@ -193,7 +193,10 @@ impl<P: Fn(Vec<Address>) + Sync> Detector<P> {
         let mut local = interfaces::local_addresses().unwrap_or_default();
         loop {
             if self.is_enabled() {
-                self.handle.set_interfaces(ip_addresses(&local));
+                let addresses = ip_addresses(&local);
+                self.handle.update_dial_backs(|dial_backs, now| {
+                    dial_backs.set_interfaces(addresses, now);
+                });
                 self.changed.notify_waiters();
                 self.publish_changes();
             }
@@ -255,7 +258,7 @@ impl<P: Fn(Vec<Address>) + Sync> Detector<P> {
                 self.handle.set_mapping(mapping);
             }
             if !is_same {
-                self.handle.restart_dial_backs();
+                self.handle.update_dial_backs(DialBackResults::restart);
             }
             self.changed.notify_waiters();
             self.publish_changes();

@@ -1,11 +1,10 @@
 //! What the peer has found out about its addresses. The detection writes it; the status and the API read it.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use sorcha_peer_core::address::{AddressView, DialBackResult, DialBackResults, Reachability};
+use sorcha_peer_core::address::{AddressView, DialBackResults, Reachability};
 use sorcha_peer_core::types::{Address, Time};
 use sorcha_peer_system::clock::Clock;
 use tokio::sync::Notify;
@@ -93,8 +92,7 @@ impl ReachHandle {
 
     /// Has a remote peer asked soon to dial back.
     pub(super) fn recheck(&self) {
-        let now = self.0.clock.now().time;
-        self.0.state.lock().dial_backs.recheck(now);
+        self.update_dial_backs(DialBackResults::recheck);
         self.0.rescheduled.notify_one();
     }
 
@@ -121,15 +119,10 @@ impl ReachHandle {
         self.0.clock.instant(self.0.state.lock().dial_backs.next_request())
     }
 
-    /// Schedules the next request; `refresh` is the interval while nothing changes.
-    pub(super) fn note_request(&self, refresh: Duration) {
+    /// Changes the results of dial-backs. `change` also gets the present time.
+    pub(super) fn update_dial_backs(&self, change: impl FnOnce(&mut DialBackResults, Time)) {
         let now = self.0.clock.now().time;
-        self.0.state.lock().dial_backs.note_request(now, refresh);
-    }
-
-    pub(super) fn set_interfaces(&self, addresses: Vec<IpAddr>) {
-        let now = self.0.clock.now().time;
-        self.0.state.lock().dial_backs.set_interfaces(addresses, now);
+        change(&mut self.0.state.lock().dial_backs, now);
     }
 
     pub(super) fn set_nat(&self, nat: Vec<NatInfo>) {
@@ -138,23 +131,6 @@ impl ReachHandle {
 
     pub(super) fn set_mapping(&self, mapping: PortMapping) {
         self.0.state.lock().mapping = mapping;
-    }
-
-    /// Has all addresses tested again.
-    pub(super) fn restart_dial_backs(&self) {
-        let now = self.0.clock.now().time;
-        self.0.state.lock().dial_backs.restart(now);
-    }
-
-    pub(super) fn add_result(&self, result: DialBackResult) {
-        let now = self.0.clock.now().time;
-        self.0.state.lock().dial_backs.add(result, now);
-    }
-
-    /// Records the answer to a request of this peer.
-    pub(super) fn add_answer(&self, result: DialBackResult) {
-        let now = self.0.clock.now().time;
-        self.0.state.lock().dial_backs.add_answer(result, now);
     }
 
     /// The addresses to publish, if they have changed.

@@ -12,7 +12,6 @@ pub struct TransportConfig {
     pub discovery: DiscoverySection,
     pub links: LinksSection,
     pub limits: LimitsSection,
-    /// The proxy for dials.
     pub proxy: Option<Proxy>,
     /// Whether outgoing links leave from a shared port, as hole punching needs.
     pub shares_port: bool,

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
+use arc_swap::ArcSwap;
 use sorcha_peer_core::Input;
+use sorcha_peer_core::ban::Network;
 use sorcha_peer_core::event::TransportKind;
 use sorcha_peer_identity::tls::TlsState;
 use tokio::sync::mpsc;
@@ -21,6 +23,8 @@ pub(crate) struct TransportContext {
     pub(crate) inputs: mpsc::Sender<Input>,
     pub(crate) links: LinkTable,
     pub(crate) bandwidth: BandwidthLimits,
+    /// The peer port refuses connections from these networks.
+    pub(crate) banned_networks: ArcSwap<Vec<Network>>,
     /// Stops accepting and dialling.
     pub(crate) stopping: CancellationToken,
     /// Parent of the tokens of all connections: closes them.
@@ -40,6 +44,7 @@ impl TransportContext {
             config,
             tls,
             inputs,
+            banned_networks: ArcSwap::default(),
             stopping: CancellationToken::new(),
             connections: CancellationToken::new(),
         }

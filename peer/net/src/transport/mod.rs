@@ -49,6 +49,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
+use parking_lot::Mutex;
 use sorcha_peer_core::Input;
 use sorcha_peer_core::address::{AddressScope, DialBackResult};
 use sorcha_peer_core::ban::{Ban, Subject};
@@ -58,7 +59,10 @@ use sorcha_peer_core::path::{FamilyProbe, LinkPath, Punch};
 use sorcha_peer_core::types::{Address, LinkId, OpId, PeerId};
 use sorcha_peer_identity::tls::TlsState;
 use sorcha_proto::v1;
+use sorcha_tasks::spawn_essential;
 use tokio::sync::{broadcast, mpsc};
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, timeout_at};
 
 pub use crate::error_text::{call_error_text, printable};
 pub use config::{Timeouts, TransportConfig};
@@ -71,7 +75,6 @@ pub use tcp::{connect, connect_directly};
 use context::TransportContext;
 use dial::{Dialer, PunchedConnection};
 use dial_back::DialBackClient;
-use listen::Listener;
 use relay::Forwarder;
 
 /// The handle to the peer port and all links. Cheap to clone.
@@ -79,7 +82,8 @@ use relay::Forwarder;
 pub struct Transport {
     context: Arc<TransportContext>,
     dialer: Arc<Dialer>,
-    listener: Arc<Listener>,
+    /// The task that serves the peer port, until the shutdown takes it.
+    server: Arc<Mutex<Option<JoinHandle<()>>>>,
     dial_back: Arc<DialBackClient>,
     to_listener: mpsc::Sender<PunchedConnection>,
 }
@@ -98,9 +102,10 @@ impl Transport {
         let context = Arc::new(TransportContext::new(config, tls, inputs, Forwarder::new(incoming)));
         let dialer = Arc::new(Dialer::new(Arc::clone(&context)));
         let dial_back = Arc::new(DialBackClient::new());
-        let listener =
-            Listener::start(Arc::clone(&context), socket, relayed, punched, Arc::clone(&dial_back), rest);
-        Ok((Self { context, dialer, listener: Arc::new(listener), dial_back, to_listener }, bound))
+        let serving =
+            listen::serve(Arc::clone(&context), socket, relayed, punched, Arc::clone(&dial_back), rest);
+        let server = Arc::new(Mutex::new(Some(spawn_essential("peer port", serving))));
+        Ok((Self { context, dialer, server, dial_back, to_listener }, bound))
     }
 
     /// Opens a link in the background. `LinkUp` or `DialFailed` follows within the timeout of a dial.
@@ -150,8 +155,7 @@ impl Transport {
         self.context.links.get(link)?.send(class, frame)
     }
 
-    /// Whether a link spends processor time to send pushes and chunks in fewer bytes, if the remote peer
-    /// reads such frames. Off at first.
+    /// Whether a link spends processor time to send pushes and chunks in fewer bytes. Off at first.
     pub fn set_packing(&self, link: LinkId, is_on: bool) {
         if let Some(link) = self.context.links.get(link) {
             link.packing.set(is_on);
@@ -280,7 +284,7 @@ impl Transport {
             Subject::Network(network) => Some(network),
             Subject::Peer(_) => None,
         });
-        self.listener.set_banned_networks(networks.collect());
+        self.context.banned_networks.store(Arc::new(networks.collect()));
     }
 
     /// Certificates, roots or revocations were loaded: closes links to peers that are no longer trusted, and
@@ -346,13 +350,16 @@ impl Transport {
     /// Stops listening, closes all links, and cuts the rest at the deadline. Each link sends its `LinkDown`,
     /// so the driver has to take inputs meanwhile.
     pub async fn shutdown(&self, deadline: Duration) {
-        let until = tokio::time::Instant::now() + deadline;
+        let until = Instant::now() + deadline;
         self.stop_new_links();
         for link in self.context.links.all() {
             link.close("the peer is shutting down".into());
         }
-        let _ = tokio::time::timeout_at(until, self.context.links.wait_until_empty()).await;
+        let _ = timeout_at(until, self.context.links.wait_until_empty()).await;
         self.context.connections.cancel();
-        self.listener.join(until).await;
+        let Some(mut server) = self.server.lock().take() else { return };
+        if timeout_at(until, &mut server).await.is_err() {
+            server.abort();
+        }
     }
 }

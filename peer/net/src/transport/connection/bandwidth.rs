@@ -83,7 +83,6 @@ impl Throttle {
         Poll::Ready(())
     }
 
-    /// Counts transferred bytes.
     pub(super) fn transferred(&mut self, bytes: usize) {
         let wait = self.rate.as_ref().map_or(Duration::ZERO, |rate| rate.charge(bytes, Instant::now()));
         if !wait.is_zero() {

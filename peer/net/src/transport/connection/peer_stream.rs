@@ -65,7 +65,6 @@ pub(crate) struct ConnectionInfo {
 /// A remote peer, identified by its certificate alone.
 #[derive(Debug, Clone)]
 pub struct PeerInfo {
-    /// Its id and SPIFFE URI.
     pub peer: LinkPeer,
     pub(crate) connection: ConnectionInfo,
     /// The certificates that it showed, its own first.
@@ -75,7 +74,6 @@ pub struct PeerInfo {
     /// `None` if a tunnel, a relay, a proxy or a gateway is in between.
     pub(crate) ends: Option<LinkEnds>,
     pub(crate) path: LinkPath,
-    /// The transport of a link on this connection.
     pub(crate) transport: TransportKind,
     /// Of a relayed connection: `via <name of the relay>`; of one through a gateway:
     /// `via gateway <its address>`. It is shown in place of an address, and no ban by address matches it.

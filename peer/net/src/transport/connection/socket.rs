@@ -20,7 +20,6 @@ pub(crate) const fn from_tcp(tcp: TcpStream) -> Socket {
     Either::Left(ReadAhead::new(tcp))
 }
 
-/// The transport of a link on this socket.
 pub(super) fn transport(socket: &Socket) -> TransportKind {
     match socket {
         Either::Left(_) => TransportKind::Stream,

@@ -16,7 +16,7 @@ use sorcha_peer_core::types::{Address, LinkId};
 use sorcha_proto::v1;
 use sorcha_proto::v1::peer_link_client::PeerLinkClient;
 use tokio::net::TcpStream;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::either::Either;
 use tonic::transport::Endpoint;
 use tonic::{Request, Streaming};
@@ -51,6 +51,21 @@ pub(super) struct DialledLink {
     /// The address that it resolved to.
     pub(super) remote: SocketAddr,
     pub(super) incoming: Streaming<v1::Frame>,
+}
+
+impl DialledLink {
+    /// Reads a link that cannot be replaced while it is open. Closes it `delay` after one of its ends has got
+    /// a new certificate.
+    pub(super) async fn run_until_outdated(self, dialer: &Dialer, delay: Duration, reason: &'static str) {
+        let link = Arc::clone(&self.link);
+        let closing = tokio::spawn(async move {
+            link.outdated.notified().await;
+            sleep(delay).await;
+            link.close(reason.to_owned());
+        });
+        dialer.context.links.run(self.id, self.link, self.opened, self.address, self.incoming).await;
+        closing.abort();
+    }
 }
 
 /// A link to open.

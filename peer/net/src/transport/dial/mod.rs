@@ -7,7 +7,7 @@
 //! | [`attempt`] | one dial: tries the transports that the [`selector`] gives, each within the [`adaptive_timeout`] |
 //! | [`handshake`] | TLS, and the check of the remote peer's identity |
 //! | [`replace`] | runs a direct link, and dials its replacement |
-//! | [`relayed`] | opens and runs a link through a third peer |
+//! | [`relayed`] | opens a link through a third peer |
 //! | [`punched`] | opens and runs a link through two NATs |
 //! | [`other_family`] | finds out this peer's public address in the address family that a link does not use |
 //! | [`mod@probe`] | finds out which peer answers at an address, without a link |
@@ -24,6 +24,7 @@ mod replace;
 mod selector;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use sorcha_peer_core::Input;
 use sorcha_peer_core::event::{DialError, LinkOrigin};
@@ -51,34 +52,22 @@ pub(super) async fn dial_address(
     let expected = expected.map_or(ExpectedPeer::Any, ExpectedPeer::WithId);
     let _permit = dialer.permits.acquire().await;
     let dial = Dial { dialer: &dialer, opened: LinkOrigin::Dialled(op), address: &address, expected, path };
-    let dialled = tokio::select! {
-        // Boxed, so that the dials that wait for a permit stay small.
-        dialled = Box::pin(dial.open()) => dialled,
-        () = dialer.context.stopping.cancelled() => Err(shutting_down()),
-    };
-    match dialled {
-        Ok(link) => {
-            replace::run_link(&dialer, link);
-            if path == LinkPath::Direct {
-                dialer.link_opened.notify_one();
-            }
-        }
-        Err(error) => drop(dialer.context.inputs.send(Input::DialFailed { op, error }).await),
+    // Boxed, so that the dials that wait for a permit stay small.
+    let Some(link) = open_or_report(&dialer, op, Box::pin(dial.open())).await else { return };
+    replace::run_link(&dialer, link);
+    if path == LinkPath::Direct {
+        dialer.link_opened.notify_one();
     }
 }
 
 /// Opens a link to `peer` through the remote peer of the link `relay` and reads it until it ends, or tells
 /// the driver why that failed.
 pub(super) async fn dial_through_relay(dialer: Arc<Dialer>, op: OpId, relay: LinkId, peer: PeerId) {
-    let dialled = tokio::select! {
-        biased;
-        () = dialer.context.stopping.cancelled() => Err(shutting_down()),
-        // Boxed, because this task lasts as long as the link.
-        dialled = Box::pin(relayed::open_link(&dialer, op, relay, peer)) => dialled,
-    };
-    match dialled {
-        Ok(link) => relayed::run_link(&dialer, link).await,
-        Err(error) => drop(dialer.context.inputs.send(Input::DialFailed { op, error }).await),
+    // Boxed, because this task lasts as long as the link.
+    let opening = Box::pin(relayed::open_link(&dialer, op, relay, peer));
+    if let Some(link) = open_or_report(&dialer, op, opening).await {
+        link.run_until_outdated(&dialer, Duration::ZERO, "a certificate of the relayed link was renewed")
+            .await;
     }
 }
 
@@ -90,19 +79,24 @@ pub(super) async fn punch_through_nats(
     listener: mpsc::Sender<PunchedConnection>,
 ) {
     let op = punch.op;
-    let dialled = tokio::select! {
-        biased;
-        () = dialer.context.stopping.cancelled() => Err(shutting_down()),
-        // Boxed, because this task lasts as long as the link.
-        dialled = Box::pin(punched::open_link(&dialer, punch, &listener)) => dialled,
-    };
-    match dialled {
-        Ok(Some(link)) => punched::run_link(&dialer, link).await,
-        Ok(None) => {}
-        Err(error) => drop(dialer.context.inputs.send(Input::DialFailed { op, error }).await),
+    // Boxed, because this task lasts as long as the link.
+    let opening = Box::pin(punched::open_link(&dialer, punch, &listener));
+    if let Some(Some(link)) = open_or_report(&dialer, op, opening).await {
+        punched::run_link(&dialer, link).await;
     }
 }
 
-fn shutting_down() -> DialError {
-    DialError::Unreachable("the peer is shutting down".into())
+/// Runs a dial until the peer shuts down. If it fails, tells the driver why.
+async fn open_or_report<T>(
+    dialer: &Dialer,
+    op: OpId,
+    opening: impl Future<Output = Result<T, DialError>>,
+) -> Option<T> {
+    let error = match dialer.context.stopping.run_until_cancelled(opening).await {
+        Some(Ok(opened)) => return Some(opened),
+        Some(Err(error)) => error,
+        None => DialError::Unreachable("the peer is shutting down".into()),
+    };
+    drop(dialer.context.inputs.send(Input::DialFailed { op, error }).await);
+    None
 }

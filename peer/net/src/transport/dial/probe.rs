@@ -57,7 +57,6 @@ async fn probe_address(
     proxy: Option<&Proxy>,
     address: &Address,
 ) -> Result<ProbedPeer, String> {
-    let proxy = proxy.filter(|proxy| proxy.is_for(address.as_str()));
     let (tcp, remote) = connect(proxy, address.as_str()).await?;
     let answering = async {
         let name = server_name(address.as_str(), remote);

@@ -14,7 +14,7 @@ use sorcha_peer_core::types::{Address, PeerId};
 use sorcha_peer_system::random;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tokio_util::either::Either;
 
 use super::attempt::{Dial, DialledLink, SLOW_DIAL_TIMEOUT};
@@ -71,17 +71,11 @@ pub(super) async fn open_link(
 /// Reads a punched link until it ends. Closes it when one of its ends has a new certificate, because a
 /// replacement between the same two ports cannot open earlier.
 pub(super) async fn run_link(dialer: &Dialer, dialled: DialledLink) {
-    let DialledLink { id, link, opened, address, incoming, .. } = dialled;
-    let watched = Arc::clone(&link);
+    let link = &dialled.link;
     // A certificate that was loaded during the handshake sent no notification to this link.
     if link.own_certificate_sha256 != dialer.context.tls.current().certificate_sha256 {
         link.outdated.notify_one();
     }
-    let closing = tokio::spawn(async move {
-        watched.outdated.notified().await;
-        sleep(RENEWAL_SPREAD.mul_f64(random::fraction())).await;
-        watched.close("a certificate of the link was renewed".into());
-    });
-    dialer.context.links.run(id, link, opened, address, incoming).await;
-    closing.abort();
+    let delay = RENEWAL_SPREAD.mul_f64(random::fraction());
+    dialled.run_until_outdated(dialer, delay, "a certificate of the link was renewed").await;
 }

@@ -1,4 +1,4 @@
-//! Opens a link to a peer through a relay, and reads that link until it ends.
+//! Opens a link to a peer through a relay.
 //!
 //! The transport never replaces such a link: when it ends, the core dials again, directly or through the
 //! relay of its choice.
@@ -45,16 +45,4 @@ pub(super) async fn open_link(
         Err(DialError::Unfinished(reason)) if buffer.received() == 0 => Err(DialError::Unreachable(reason)),
         result => result,
     }
-}
-
-/// Reads a relayed link until it ends. Closes it when one of its ends has a new certificate.
-pub(super) async fn run_link(dialer: &Dialer, dialled: DialledLink) {
-    let DialledLink { id, link, opened, address, incoming, .. } = dialled;
-    let watched = Arc::clone(&link);
-    let closing = tokio::spawn(async move {
-        watched.outdated.notified().await;
-        watched.close("a certificate of the relayed link was renewed".into());
-    });
-    dialer.context.links.run(id, link, opened, address, incoming).await;
-    closing.abort();
 }

@@ -141,17 +141,10 @@ impl Link {
             let bytes = frame.encoded_len();
             self.queue.push(class, frame, bytes).map(|()| bytes)
         };
-        match queued {
-            Ok(bytes) => {
-                self.sent.fetch_add(bytes as u64, Ordering::Relaxed);
-                self.shared.counters.bodies_sent.add(BodyBytes::of_message(&frame.message));
-                Some(bytes)
-            }
-            Err(reason) => {
-                self.abort(reason);
-                None
-            }
-        }
+        let bytes = queued.map_err(|reason| self.abort(reason)).ok()?;
+        self.sent.fetch_add(bytes as u64, Ordering::Relaxed);
+        self.shared.counters.bodies_sent.add(BodyBytes::of_message(&frame.message));
+        Some(bytes)
     }
 
     /// The wire form of a frame that has left the queue.
@@ -175,8 +168,8 @@ impl Link {
 
     /// Looks for the remote peer's Hello among the frames that the link receives.
     pub(super) fn note_received(&self, frame: &v1::Frame) {
-        self.relay.note_received(frame);
         if let Some(Body::Hello(hello)) = &frame.body {
+            self.relay.note_remote_hello(hello);
             self.packing.note_remote_hello(hello);
             self.is_greeted.store(true, Ordering::Relaxed);
         }

@@ -43,7 +43,6 @@ const REPORT_REQUESTS_MAX: usize = 128;
 pub(crate) enum LinkEnd {
     /// One of the two sides closed it.
     Closed,
-    /// Its connection broke.
     Broken,
 }
 
@@ -93,19 +92,19 @@ impl LinkTable {
         self.by_id.lock().values().cloned().collect()
     }
 
-    /// The newest link to this peer that can carry relayed connections.
-    fn relay_to(&self, peer: PeerId) -> Option<Arc<LinkRelay>> {
+    /// The newest open link to this peer that `is_usable` accepts.
+    fn find_newest(&self, peer: PeerId, is_usable: impl Fn(&Link) -> bool) -> Option<Arc<Link>> {
         let by_id = self.by_id.lock();
         let mut open = by_id.values().filter(|link| link.close_reason.get().is_none());
-        let link = open.rfind(|link| link.info.peer.id == peer && link.relay.is_ready())?;
-        Some(Arc::clone(&link.relay))
+        open.rfind(|link| link.info.peer.id == peer && is_usable(link)).cloned()
     }
 
-    /// The newest link to this peer that can carry cursors.
+    fn relay_to(&self, peer: PeerId) -> Option<Arc<LinkRelay>> {
+        self.find_newest(peer, |link| link.relay.is_ready()).map(|link| Arc::clone(&link.relay))
+    }
+
     pub(crate) fn to_keeper(&self, peer: &PeerId) -> Option<Arc<Link>> {
-        let by_id = self.by_id.lock();
-        let mut open = by_id.values().filter(|link| link.close_reason.get().is_none());
-        open.rfind(|link| link.info.peer.id == *peer && link.is_greeted.load(Ordering::Relaxed)).cloned()
+        self.find_newest(*peer, |link| link.is_greeted.load(Ordering::Relaxed))
     }
 
     /// The next direct link after `last` that this side has dialled, in round-robin order. Local and punched

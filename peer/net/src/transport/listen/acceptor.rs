@@ -16,8 +16,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use arc_swap::ArcSwap;
-use sorcha_peer_core::ban::Network;
 use sorcha_peer_core::event::TransportKind;
 use sorcha_peer_core::path::LinkPath;
 use sorcha_peer_core::types::PeerId;
@@ -83,8 +81,6 @@ const OPERATOR_TIMEOUT: Duration = Duration::from_secs(300);
 /// After a failed accept, such as for lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Connections from these networks are refused. Replaced while the peer runs.
-pub(super) type BannedNetworks = Arc<ArcSwap<Vec<Network>>>;
 type AcceptedConnection = std::io::Result<PeerStream>;
 type SourceCharge = Arc<RateCharge<IpAddr>>;
 
@@ -99,7 +95,6 @@ enum Admission {
     Overflow,
 }
 
-/// The limits of each source address.
 struct SourceLimits {
     waiting: KeyedSemaphore<IpAddr>,
     unproven: Arc<KeyedRateLimit<IpAddr>>,
@@ -121,7 +116,6 @@ impl SourceLimits {
 pub(super) async fn accept(
     context: Arc<TransportContext>,
     listener: TcpListener,
-    banned_networks: BannedNetworks,
     mut tunnels: mpsc::Receiver<IncomingTunnel>,
     mut relayed: mpsc::Receiver<IncomingTunnel>,
     mut punched: mpsc::Receiver<PunchedConnection>,
@@ -174,7 +168,7 @@ pub(super) async fn accept(
             }
         };
         let is_gateway = acceptor.is_gateway(remote);
-        if !is_gateway && banned_networks.load().iter().any(|network| network.contains(remote.ip())) {
+        if !is_gateway && context.banned_networks.load().iter().any(|network| network.contains(remote.ip())) {
             tracing::debug!(%remote, "refused a connection: its network is banned");
             continue;
         }

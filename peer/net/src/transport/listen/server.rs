@@ -27,7 +27,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::service::Routes;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::acceptor::{BannedNetworks, CONNECTIONS_SPARE, accept};
+use super::acceptor::{CONNECTIONS_SPARE, accept};
 use super::authorize::{Authorizer, authorize, http_refusal, no_certificate};
 use crate::transport::connection::{ConnectionInfo, PeerInfo};
 use crate::transport::context::TransportContext;
@@ -44,11 +44,11 @@ pub(crate) const CONNECTIONS_WAITING_MAX: usize = 64;
 /// largest call; more is an upload to the wrong port.
 const DISCARDED_BYTES_MAX: u64 = 10 * CALL_BYTES_MAX as u64;
 
-/// Serves until the transport stops and all connections have ended.
-pub(super) async fn serve(
+/// Serves links and `rest` on the connections of `listener` and on punched ones, and only links on relayed
+/// ones. Returns when the transport has stopped and all connections have ended.
+pub(crate) async fn serve(
     context: Arc<TransportContext>,
     listener: TcpListener,
-    banned_networks: BannedNetworks,
     relayed: mpsc::Receiver<IncomingTunnel>,
     punched: mpsc::Receiver<PunchedConnection>,
     dial_back_client: Arc<DialBackClient>,
@@ -60,7 +60,7 @@ pub(super) async fn serve(
     // calls to close their links.
     let accepting = spawn_essential(
         "acceptor",
-        accept(Arc::clone(&context), listener, banned_networks, tunnels, relayed, punched, accepted.clone()),
+        accept(Arc::clone(&context), listener, tunnels, relayed, punched, accepted.clone()),
     );
     let tunnels = Arc::new(TunnelServer::new(incoming, context.config.limits.links_max + CONNECTIONS_SPARE));
     let service = PeerLinkService {

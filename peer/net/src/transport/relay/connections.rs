@@ -183,14 +183,9 @@ impl LinkRelay {
         self.is_direct
     }
 
-    /// Looks for the remote peer's Hello among the frames that the link receives.
-    pub(crate) fn note_received(&self, frame: &v1::Frame) {
-        if self.is_direct
-            && let Some(Body::Hello(hello)) = &frame.body
-            && Extension::Relay.is_in(&hello.extensions)
-        {
-            self.is_offered.store(true, Ordering::Release);
-        }
+    pub(crate) fn note_remote_hello(&self, hello: &v1::Hello) {
+        self.is_offered
+            .fetch_or(self.is_direct && Extension::Relay.is_in(&hello.extensions), Ordering::Release);
     }
 
     /// Looks for this peer's Hello among the frames that the link sends.

@@ -30,10 +30,12 @@ const ERRORS_SHOWN_MAX: usize = 4;
 /// A proxy may try several addresses itself.
 const PROXY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Connects to `host:port`. Returns the remote address, or behind a proxy the target if that is an IP
-/// address, otherwise the proxy's address.
+/// Connects to `host:port`, through the proxy unless that excepts the address. Returns the remote address, or
+/// behind a proxy the target if that is an IP address, otherwise the proxy's address.
 pub async fn connect(proxy: Option<&Proxy>, address: &str) -> Result<(TcpStream, SocketAddr), String> {
-    let Some(proxy) = proxy else { return connect_directly(address).await };
+    let Some(proxy) = proxy.filter(|proxy| proxy.is_for(address)) else {
+        return connect_directly(address).await;
+    };
     let failed = |error: &str| format!("connect to {address} through the proxy {}: {error}", proxy.address);
     let (mut tcp, at) = connect_directly(&proxy.address).await.map_err(|error| failed(&error))?;
     timeout(PROXY_TIMEOUT, http_proxy::open_tunnel(&mut tcp, address, proxy))

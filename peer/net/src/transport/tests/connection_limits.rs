@@ -2,15 +2,13 @@
 
 use std::time::Duration;
 
-use jiff::Timestamp;
 use sorcha_stopwatch::Stopwatch;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::malformed_input::tls;
-use super::{Peer, TIMEOUT, TestAuthority, grpc_channel, link};
-use crate::transport::Timeouts;
+use super::{Peer, TIMEOUT, TestAuthority, link};
+use crate::transport::{Timeouts, TransportConfig};
 
 const TIMEOUTS: Timeouts = Timeouts {
     handshake: Duration::from_secs(5),
@@ -18,15 +16,16 @@ const TIMEOUTS: Timeouts = Timeouts {
     stable_after: Duration::from_secs(10),
 };
 
-async fn start_with_short_timeouts(authority: &TestAuthority, links_max: usize) -> Peer {
-    Peer::start_with(authority.tls("net", "alice", Timestamp::now(), &[]), links_max, TIMEOUTS).await
-}
+/// These end no connection during a test.
+const LONG_TIMEOUTS: Timeouts =
+    Timeouts { handshake: Duration::from_hours(1), unused: Duration::from_hours(1), ..TIMEOUTS };
 
-/// A peer whose timeouts end no connection during a test.
-async fn start_without_timeouts(authority: &TestAuthority, links_max: usize) -> Peer {
-    let hour = Duration::from_secs(3_600);
-    let timeouts = Timeouts { handshake: hour, unused: hour, ..TIMEOUTS };
-    Peer::start_with(authority.tls("net", "alice", Timestamp::now(), &[]), links_max, timeouts).await
+async fn start_alice(authority: &TestAuthority, links_max: usize, timeouts: Timeouts) -> Peer {
+    let configure = |config: &mut TransportConfig| {
+        config.limits.links_max = links_max;
+        config.timeouts = timeouts;
+    };
+    authority.peer_with("alice", configure).await
 }
 
 /// The peer has closed the connection.
@@ -52,7 +51,7 @@ async fn unfinished_handshakes(alice: &Peer) -> Vec<TcpStream> {
 #[tokio::test]
 async fn unfinished_handshakes_do_not_block_peers() {
     let authority = TestAuthority::new();
-    let mut alice = start_without_timeouts(&authority, 1).await;
+    let mut alice = start_alice(&authority, 1, LONG_TIMEOUTS).await;
     let mut bob = authority.peer("bob").await;
     let _open = unfinished_handshakes(&alice).await;
     link(&mut bob, &mut alice).await;
@@ -61,7 +60,7 @@ async fn unfinished_handshakes_do_not_block_peers() {
 #[tokio::test]
 async fn unfinished_handshakes_time_out_and_a_link_among_them_stays() {
     let authority = TestAuthority::new();
-    let mut alice = start_with_short_timeouts(&authority, 1).await;
+    let mut alice = start_alice(&authority, 1, TIMEOUTS).await;
     let mut bob = authority.peer("bob").await;
     let open = unfinished_handshakes(&alice).await;
     let (at_bob, at_alice) = link(&mut bob, &mut alice).await;
@@ -75,15 +74,15 @@ async fn unfinished_handshakes_time_out_and_a_link_among_them_stays() {
 #[tokio::test]
 async fn a_connection_without_a_link_is_closed_and_one_with_a_link_is_not() {
     let authority = TestAuthority::new();
-    let mut alice = start_with_short_timeouts(&authority, 10).await;
+    let mut alice = start_alice(&authority, 10, TIMEOUTS).await;
     let mut bob = authority.peer("bob").await;
     let (at_bob, at_alice) = link(&mut bob, &mut alice).await;
-    let config = || authority.tls("net", "mallory", Timestamp::now(), &[]).current().client.clone();
-    let silent = tls(&alice, config()).await.unwrap();
-    let mut slow = tls(&alice, config()).await.unwrap();
+    let config = || authority.client("mallory");
+    let silent = alice.connect(config()).await;
+    let mut slow = alice.connect(config()).await;
     slow.write_all(b"PRI * HTTP/2.0\r\n").await.unwrap();
     // A whole HTTP/2 connection that asks for nothing, and answers its pings.
-    let channel = grpc_channel(tls(&alice, config()).await.unwrap()).await;
+    let channel = alice.channel(config()).await;
     assert_closed(silent).await;
     assert_closed(slow).await;
     tokio::time::sleep(TIMEOUTS.unused).await;
@@ -98,7 +97,7 @@ async fn a_connection_without_a_link_is_closed_and_one_with_a_link_is_not() {
 #[tokio::test]
 async fn one_peer_cannot_use_up_all_connections() {
     let authority = TestAuthority::new();
-    let mut alice = start_without_timeouts(&authority, 10).await;
+    let mut alice = start_alice(&authority, 10, LONG_TIMEOUTS).await;
     let mut mallory = authority.peer("mallory").await;
     let mut bob = authority.peer("bob").await;
     for _ in 0..8 {
@@ -112,11 +111,11 @@ async fn one_peer_cannot_use_up_all_connections() {
 #[tokio::test]
 async fn a_flood_of_settings_frames_closes_the_connection_and_a_few_do_not() {
     let authority = TestAuthority::new();
-    let mut alice = start_without_timeouts(&authority, 10).await;
-    let config = || authority.tls("net", "mallory", Timestamp::now(), &[]).current().client.clone();
+    let mut alice = start_alice(&authority, 10, LONG_TIMEOUTS).await;
+    let config = || authority.client("mallory");
     // Length 0, type SETTINGS, no flags, stream 0 (RFC 9113 § 4.1, § 6.5).
     let settings = [0, 0, 0, 4, 0, 0, 0, 0, 0];
-    let mut flood = tls(&alice, config()).await.unwrap();
+    let mut flood = alice.connect(config()).await;
     flood.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.unwrap();
     let started = Stopwatch::start();
     let flooding = async {
@@ -139,12 +138,12 @@ async fn a_flood_of_settings_frames_closes_the_connection_and_a_few_do_not() {
 #[tokio::test]
 async fn a_peer_that_connects_too_often_is_refused_and_others_are_not() {
     let authority = TestAuthority::new();
-    let mut alice = start_without_timeouts(&authority, 10).await;
+    let mut alice = start_alice(&authority, 10, LONG_TIMEOUTS).await;
     let mut bob = authority.peer("bob").await;
-    let config = authority.tls("net", "mallory", Timestamp::now(), &[]).current().client.clone();
+    let config = authority.client("mallory");
     let mut served = 0;
     let is_refused = loop {
-        let mut stream = tls(&alice, std::sync::Arc::clone(&config)).await.unwrap();
+        let mut stream = alice.connect(std::sync::Arc::clone(&config)).await;
         stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").await.unwrap();
         if !matches!(timeout(TIMEOUT, stream.read(&mut [0; 9])).await, Ok(Ok(1..))) {
             break true;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use sorcha_peer_core::address::DialBackResult;
 use tokio::time::{sleep, timeout};
 
-use super::{Peer, TIMEOUT, TestAuthority, link};
+use super::{Peer, TIMEOUT, link, start_pair};
 
 /// One request a second is answered.
 const REQUEST_INTERVAL: Duration = Duration::from_millis(1100);
@@ -17,9 +17,7 @@ async fn request_dial_back(peer: &Peer, port: u16) -> DialBackResult {
 
 #[tokio::test]
 async fn a_dialled_peer_learns_the_address_that_was_dialled() {
-    let authority = TestAuthority::new();
-    let mut alice = authority.peer("alice").await;
-    let mut bob = authority.peer("bob").await;
+    let (mut alice, mut bob) = start_pair().await;
     let mut results = bob.transport.subscribe_dialled_addresses();
     let (_, at_bob) = link(&mut alice, &mut bob).await;
     let result =
@@ -29,9 +27,7 @@ async fn a_dialled_peer_learns_the_address_that_was_dialled() {
 
 #[tokio::test]
 async fn dialling_back_succeeds_only_at_the_port_where_the_peer_listens() {
-    let authority = TestAuthority::new();
-    let mut alice = authority.peer("alice").await;
-    let mut bob = authority.peer("bob").await;
+    let (mut alice, mut bob) = start_pair().await;
     assert!(alice.transport.request_dial_back(alice.at.port()).await.is_none(), "no peer is dialled yet");
     let (at_alice, _) = link(&mut alice, &mut bob).await;
     let found = request_dial_back(&alice, alice.at.port()).await;

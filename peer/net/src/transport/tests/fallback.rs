@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use jiff::Timestamp;
 use sorcha_peer_core::Input;
 use sorcha_peer_core::event::{LinkOrigin, LinkUp, SendPriority, TransportKind};
 use sorcha_peer_core::types::{Address, OpId};
@@ -15,7 +14,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use super::{Peer, TIMEOUT, TestAuthority, chunk, ping};
-use crate::transport::{Timeouts, TransportConfig};
+use crate::transport::TransportConfig;
 
 /// The times that decide when a peer changes the transport of a link.
 #[derive(Debug, Clone, Copy)]
@@ -49,18 +48,20 @@ struct MiddleboxRules {
     resets: watch::Sender<u64>,
 }
 
-/// A middlebox in front of a peer; returns its address.
-async fn middlebox(before: &Peer, rules: Arc<MiddleboxRules>) -> Address {
+/// A middlebox in front of a peer. Returns its address, and its rules, which at first let everything pass.
+async fn middlebox(before: &Peer) -> (Address, Arc<MiddleboxRules>) {
+    let rules = Arc::<MiddleboxRules>::default();
+    let applied = Arc::clone(&rules);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let to = before.at;
     tokio::spawn(async move {
         loop {
             let (near, _) = listener.accept().await.unwrap();
-            tokio::spawn(forward(near, to, Arc::clone(&rules)));
+            tokio::spawn(forward(near, to, Arc::clone(&applied)));
         }
     });
-    Address::new(address.to_string())
+    (Address::new(address.to_string()), rules)
 }
 
 async fn forward(
@@ -100,14 +101,16 @@ async fn forward(
 }
 
 async fn start(authority: &TestAuthority, name: &str, transports: &[TransportKind], delays: Delays) -> Peer {
-    let mut config = TransportConfig::on_loopback();
-    config.links.rungs = transports.to_vec();
-    config.links.climb_after = delays.climb_after;
-    let timeouts = Timeouts { stable_after: delays.stable_after, ..Timeouts::default() };
-    Peer::start_as(authority.tls("net", name, Timestamp::now(), &[]), config, timeouts).await
+    let configure = |config: &mut TransportConfig| {
+        config.links.rungs = transports.to_vec();
+        config.links.climb_after = delays.climb_after;
+        config.timeouts.stable_after = delays.stable_after;
+    };
+    authority.peer_with(name, configure).await
 }
 
-async fn pair(authority: &TestAuthority, delays: Delays) -> (Peer, Peer) {
+async fn pair(delays: Delays) -> (Peer, Peer) {
+    let authority = &TestAuthority::new();
     let alice = start(authority, "alice", ALL_TRANSPORTS, delays).await;
     let bob = start(authority, "bob", ALL_TRANSPORTS, delays).await;
     (alice, bob)
@@ -135,11 +138,9 @@ async fn exchange_pings(
 
 #[tokio::test]
 async fn where_http2_is_blocked_a_link_uses_http1_and_is_promoted_later() {
-    let authority = TestAuthority::new();
-    let (mut alice, mut bob) = pair(&authority, DELAYS).await;
-    let rules = Arc::<MiddleboxRules>::default();
+    let (mut alice, mut bob) = pair(DELAYS).await;
+    let (address, rules) = middlebox(&bob).await;
     rules.blocks_h2.store(true, Ordering::Relaxed);
-    let address = middlebox(&bob, Arc::clone(&rules)).await;
     let began = Stopwatch::start();
     let link = open_link(&mut alice, &mut bob, &address).await;
     assert!(
@@ -165,13 +166,11 @@ async fn where_http2_is_blocked_a_link_uses_http1_and_is_promoted_later() {
 
 #[tokio::test]
 async fn a_link_is_not_promoted_to_a_stream_that_would_be_cut() {
-    let authority = TestAuthority::new();
     // However late the cut comes, the connection has not counted as stable before it.
     let delays = Delays { stable_after: LONG_DELAYS.stable_after, ..DELAYS };
-    let (mut alice, mut bob) = pair(&authority, delays).await;
-    let rules = Arc::<MiddleboxRules>::default();
+    let (mut alice, mut bob) = pair(delays).await;
+    let (address, rules) = middlebox(&bob).await;
     rules.blocks_h2.store(true, Ordering::Relaxed);
-    let address = middlebox(&bob, Arc::clone(&rules)).await;
     let link = open_link(&mut alice, &mut bob, &address).await;
     assert_eq!(link.0.transport, TransportKind::Rest);
     // The stream, the calls, and the stream's second chance.
@@ -186,13 +185,10 @@ async fn a_link_is_not_promoted_to_a_stream_that_would_be_cut() {
 
 #[tokio::test]
 async fn a_link_that_an_outage_left_on_calls_moves_to_a_stream_at_once() {
-    let authority = TestAuthority::new();
     // Neither passes within the test.
     let delays = Delays { climb_after: 2 * TIMEOUT, stable_after: 2 * TIMEOUT };
-    let mut alice = start(&authority, "alice", ALL_TRANSPORTS, delays).await;
-    let mut bob = start(&authority, "bob", ALL_TRANSPORTS, delays).await;
-    let rules = Arc::<MiddleboxRules>::default();
-    let address = middlebox(&bob, Arc::clone(&rules)).await;
+    let (mut alice, mut bob) = pair(delays).await;
+    let (address, rules) = middlebox(&bob).await;
     rules.is_silent.store(true, Ordering::Relaxed);
     alice.transport.dial(OpId(1), address.clone(), None);
     assert!(alice.dial_failed().await.to_string().contains("timed out"));
@@ -239,8 +235,7 @@ async fn a_listener_with_streams_only_is_linked_again_right_after_an_outage() {
     // A crash looks like this: the link breaks soon, or the next dial is accepted and not answered.
     for is_silent in [false, true] {
         let mut alice = start(&authority, "alice", ALL_TRANSPORTS, LONG_DELAYS).await;
-        let rules = Arc::<MiddleboxRules>::default();
-        let address = middlebox(&bob, Arc::clone(&rules)).await;
+        let (address, rules) = middlebox(&bob).await;
         if is_silent {
             rules.is_silent.store(true, Ordering::Relaxed);
             alice.transport.dial(OpId(1), address.clone(), None);
@@ -265,10 +260,8 @@ async fn a_listener_with_streams_only_is_linked_again_right_after_an_outage() {
 
 #[tokio::test]
 async fn where_connections_are_cut_a_tunnel_loses_no_frames() {
-    let authority = TestAuthority::new();
-    let (mut alice, mut bob) = pair(&authority, LONG_DELAYS).await;
-    let rules = Arc::<MiddleboxRules>::default();
-    let address = middlebox(&bob, Arc::clone(&rules)).await;
+    let (mut alice, mut bob) = pair(LONG_DELAYS).await;
+    let (address, rules) = middlebox(&bob).await;
     let first = open_link(&mut alice, &mut bob, &address).await;
     assert_eq!(first.0.transport, TransportKind::Stream);
     rules.cut_now.send_replace(());
@@ -292,10 +285,9 @@ async fn where_connections_are_cut_a_tunnel_loses_no_frames() {
 
 #[tokio::test]
 async fn every_transport_passes_bulk_data() {
-    let authority = TestAuthority::new();
     let transports = [TransportKind::Stream, TransportKind::Exchange, TransportKind::Rest];
     for (at, transport) in transports.into_iter().enumerate() {
-        let (mut alice, mut bob) = pair(&authority, LONG_DELAYS).await;
+        let (mut alice, mut bob) = pair(LONG_DELAYS).await;
         let address = bob.address();
         for above in &transports[..at] {
             alice.transport.dialer.selector.record_link_end(&address, *above, Duration::ZERO, true);
@@ -319,8 +311,7 @@ async fn a_tunnelled_link_ends_at_once_when_its_peer_stops() {
     for (broken, wanted) in
         [(TransportKind::Stream, TransportKind::Exchange), (TransportKind::Exchange, TransportKind::Rest)]
     {
-        let authority = TestAuthority::new();
-        let (mut alice, mut bob) = pair(&authority, LONG_DELAYS).await;
+        let (mut alice, mut bob) = pair(LONG_DELAYS).await;
         let address = bob.address();
         alice.transport.dialer.selector.record_link_end(&address, broken, Duration::ZERO, true);
         let link = open_link(&mut alice, &mut bob, &address).await;

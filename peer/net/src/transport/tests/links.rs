@@ -6,14 +6,12 @@ use sorcha_peer_core::event::{DialError, LinkOrigin, SendPriority, TransportKind
 use sorcha_peer_core::types::{Address, LinkId, OpId};
 use sorcha_stopwatch::Stopwatch;
 
-use super::{Peer, TIMEOUT, TestAuthority, chunk, link, ping};
+use super::{TIMEOUT, TestAuthority, chunk, id, link, ping, start_pair};
 use crate::transport::{Transport, TransportConfig};
 
 #[tokio::test]
 async fn frames_go_both_ways_and_each_side_knows_the_other() {
-    let authority = TestAuthority::new();
-    let mut alice = authority.peer("alice").await;
-    let mut bob = authority.peer("bob").await;
+    let (mut alice, mut bob) = start_pair().await;
     let (at_alice, at_bob) = link(&mut alice, &mut bob).await;
     assert_eq!(at_alice.peer.uri, "spiffe://example.org/net/bob");
     assert_eq!(at_bob.peer.uri, "spiffe://example.org/net/alice");
@@ -31,9 +29,7 @@ async fn frames_go_both_ways_and_each_side_knows_the_other() {
 
 #[tokio::test]
 async fn a_closed_link_sends_its_queued_frames_and_both_sides_get_a_reason() {
-    let authority = TestAuthority::new();
-    let mut alice = authority.peer("alice").await;
-    let mut bob = authority.peer("bob").await;
+    let (mut alice, mut bob) = start_pair().await;
     // Once from the side that dialled, once from the other.
     for _ in 0..2 {
         let (at_alice, at_bob) = link(&mut alice, &mut bob).await;
@@ -53,9 +49,7 @@ async fn a_closed_link_sends_its_queued_frames_and_both_sides_get_a_reason() {
 
 #[tokio::test]
 async fn a_link_id_is_never_used_again() {
-    let authority = TestAuthority::new();
-    let mut alice = authority.peer("alice").await;
-    let mut bob = authority.peer("bob").await;
+    let (mut alice, mut bob) = start_pair().await;
     let (first, at_bob) = link(&mut alice, &mut bob).await;
     alice.transport.close(first.link, "once".into());
     bob.down(at_bob.link).await;
@@ -70,9 +64,7 @@ async fn a_link_id_is_never_used_again() {
 
 #[tokio::test]
 async fn an_urgent_frame_overtakes_bulk() {
-    let authority = TestAuthority::new();
-    let mut alice = authority.peer("alice").await;
-    let mut bob = authority.peer("bob").await;
+    let (mut alice, mut bob) = start_pair().await;
     let (at_alice, _) = link(&mut alice, &mut bob).await;
     for sequence in 1..=200 {
         alice.transport.send(at_alice.link, SendPriority::Bulk, &chunk(sequence, 16 * 1024));
@@ -88,11 +80,8 @@ async fn an_urgent_frame_overtakes_bulk() {
 
 #[tokio::test]
 async fn an_unexpected_peer_is_refused_with_its_name() {
-    let authority = TestAuthority::new();
-    let mut alice = authority.peer("alice").await;
-    let bob = authority.peer("bob").await;
-    let wanted = sorcha_peer_core::types::PeerId::of_uri("spiffe://example.org/net/carol");
-    alice.transport.dial(OpId(7), bob.address(), Some(wanted));
+    let (mut alice, bob) = start_pair().await;
+    alice.transport.dial(OpId(7), bob.address(), Some(id("carol")));
     let found = "spiffe://example.org/net/bob".to_owned();
     assert_eq!(alice.dial_failed().await, DialError::OtherPeer { address: bob.at.to_string(), found });
 }
@@ -120,8 +109,7 @@ async fn an_unreachable_peer_is_reported_with_the_reason() {
 #[tokio::test]
 async fn a_peer_with_the_maximum_number_of_links_refuses_another() {
     let authority = TestAuthority::new();
-    let tls = authority.tls("net", "full", jiff::Timestamp::now(), &[]);
-    let mut full = Peer::start(tls, 1).await;
+    let mut full = authority.peer_with("full", |config| config.limits.links_max = 1).await;
     let mut alice = authority.peer("alice").await;
     let mut bob = authority.peer("bob").await;
     let (at_alice, at_full) = link(&mut alice, &mut full).await;
@@ -142,7 +130,7 @@ async fn the_error_for_a_port_in_use_names_it_and_gives_advice() {
     let authority = TestAuthority::new();
     let alice = authority.peer("alice").await;
     let start = |listen| {
-        let tls = authority.tls("net", "bob", jiff::Timestamp::now(), &[]);
+        let tls = authority.tls("bob");
         let mut config = TransportConfig::on_loopback();
         config.listen.peer = listen;
         config.limits.links_max = 1;
@@ -215,9 +203,7 @@ async fn a_shutdown_ends_within_its_deadline_and_closes_every_link() {
 
 #[tokio::test]
 async fn a_shutdown_does_not_wait_for_a_peer_that_reads_nothing() {
-    let authority = TestAuthority::new();
-    let mut alice = authority.peer("alice").await;
-    let mut bob = authority.peer("bob").await;
+    let (mut alice, mut bob) = start_pair().await;
     let (at_alice, _) = link(&mut alice, &mut bob).await;
     // Bob's driver reads no inputs: his inputs fill up, then the windows, then the queue here.
     for sequence in 0..400 {

@@ -3,20 +3,15 @@
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes};
-use jiff::Timestamp;
-use rustls::ClientConfig;
-use rustls_pki_types::ServerName;
 use sorcha_peer_core::event::SendPriority;
 use sorcha_peer_core::message::{Frame, GoodbyeReason, Message};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-use tokio_rustls::TlsConnector;
-use tokio_rustls::client::TlsStream;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::{Request, Status, Streaming};
 
-use super::{Peer, TIMEOUT, TestAuthority, chunk, grpc_channel, link, ping};
+use super::{Peer, TIMEOUT, TestAuthority, chunk, link, ping, start_pair};
 
 /// A codec for messages of any bytes.
 #[derive(Default)]
@@ -57,18 +52,12 @@ impl Decoder for Raw {
     }
 }
 
-pub(super) async fn tls(peer: &Peer, config: Arc<ClientConfig>) -> std::io::Result<TlsStream<TcpStream>> {
-    let tcp = TcpStream::connect(peer.at).await?;
-    TlsConnector::from(config).connect(ServerName::try_from("peer").unwrap(), tcp).await
-}
-
 /// A stream of raw messages to the peer, and its answer.
 async fn raw_link(
     authority: &TestAuthority,
     peer: &Peer,
 ) -> (tokio::sync::mpsc::Sender<Bytes>, Streaming<Bytes>) {
-    let config = Arc::clone(&authority.tls("net", "mallory", Timestamp::now(), &[]).current().client);
-    let channel = grpc_channel(tls(peer, config).await.unwrap()).await;
+    let channel = peer.channel(authority.client("mallory")).await;
     let mut client = tonic::client::Grpc::new(channel);
     client.ready().await.unwrap();
     let (sender, messages) = tokio::sync::mpsc::channel(16);
@@ -191,23 +180,16 @@ async fn a_slow_reader_is_disconnected() {
 async fn a_client_without_a_certificate_is_refused() {
     let authority = TestAuthority::new();
     let mut alice = authority.peer("alice").await;
-    let good = Arc::clone(&authority.tls("net", "bob", Timestamp::now(), &[]).current().client);
-    let mut bare = ClientConfig::clone(&good);
+    let mut bare = Arc::unwrap_or_clone(authority.client("bob"));
     bare.client_auth_cert_resolver = Arc::new(NoCertificate);
-    bare.alpn_protocols = vec![b"http/1.1".to_vec()];
-    let mut stream = tls(&alice, Arc::new(bare)).await.unwrap();
-    let _ = stream.write_all(b"GET /v1/identity HTTP/1.1\r\nhost: peer\r\nconnection: close\r\n\r\n").await;
-    let mut answer = Vec::new();
-    let _ = timeout(TIMEOUT, stream.read_to_end(&mut answer)).await.unwrap();
-    let answer = String::from_utf8_lossy(&answer);
+    let answer = alice.get_identity(&bare).await;
     assert!(answer.starts_with("HTTP/1.1 401"), "{answer}");
     assert!(
         answer.ends_with("the connection has no certificate, which every peer must present\n"),
         "{answer}"
     );
-    let mut bare = ClientConfig::clone(&good);
-    bare.client_auth_cert_resolver = Arc::new(NoCertificate);
-    let channel = grpc_channel(tls(&alice, Arc::new(bare)).await.unwrap()).await;
+
+    let channel = alice.channel(Arc::new(bare)).await;
     let mut client = sorcha_proto::v1::peer_link_client::PeerLinkClient::new(channel);
     let error = client.exchange(sorcha_proto::v1::ExchangeRequest::default()).await.unwrap_err();
     assert_eq!(error.code(), tonic::Code::Unauthenticated, "{error}");
@@ -235,9 +217,7 @@ impl rustls::client::ResolvesClientCert for NoCertificate {
 
 #[tokio::test]
 async fn connections_without_tls_do_not_block_peers() {
-    let authority = TestAuthority::new();
-    let mut alice = authority.peer("alice").await;
-    let mut bob = authority.peer("bob").await;
+    let (mut alice, mut bob) = start_pair().await;
     let mut idle = Vec::new();
     for _ in 0..20 {
         let mut garbage = TcpStream::connect(alice.at).await.unwrap();
@@ -251,13 +231,7 @@ async fn connections_without_tls_do_not_block_peers() {
 async fn rest_on_the_peer_port_returns_the_identity_of_the_caller() {
     let authority = TestAuthority::new();
     let alice = authority.peer("alice").await;
-    let mut config =
-        ClientConfig::clone(&authority.tls("net", "bob", Timestamp::now(), &[]).current().client);
-    config.alpn_protocols = vec![b"http/1.1".to_vec()];
-    let mut stream = tls(&alice, Arc::new(config)).await.unwrap();
-    stream.write_all(b"GET /v1/identity HTTP/1.1\r\nhost: peer\r\nconnection: close\r\n\r\n").await.unwrap();
-    let mut answer = String::new();
-    let _ = timeout(TIMEOUT, stream.read_to_string(&mut answer)).await.unwrap();
+    let answer = alice.get_identity(&authority.client("bob")).await;
     assert!(answer.starts_with("HTTP/1.1 200 OK"), "{answer}");
     assert!(answer.contains(r#""uri":"spiffe://example.org/net/bob""#), "{answer}");
     assert!(answer.contains(r#""answeredBy":"spiffe://example.org/net/alice""#), "{answer}");
@@ -267,8 +241,7 @@ async fn rest_on_the_peer_port_returns_the_identity_of_the_caller() {
 async fn a_second_link_on_one_connection_is_refused() {
     let authority = TestAuthority::new();
     let mut alice = authority.peer("alice").await;
-    let config = Arc::clone(&authority.tls("net", "bob", Timestamp::now(), &[]).current().client);
-    let channel = grpc_channel(tls(&alice, config).await.unwrap()).await;
+    let channel = alice.channel(authority.client("bob")).await;
     let mut client = sorcha_proto::v1::peer_link_client::PeerLinkClient::new(channel);
     let _first = client.stream(tokio_stream::pending()).await.unwrap();
     alice.up().await;
@@ -283,9 +256,9 @@ async fn a_second_link_on_one_connection_is_refused() {
 async fn invalid_tunnel_sessions_are_refused() {
     let authority = TestAuthority::new();
     let mut alice = authority.peer("alice").await;
-    let config = Arc::clone(&authority.tls("net", "mallory", Timestamp::now(), &[]).current().tunnel_client);
+    let config = Arc::clone(&authority.tls("mallory").current().tunnel_client);
     let post = async |request: sorcha_proto::v1::ExchangeRequest| {
-        let mut stream = tls(&alice, Arc::clone(&config)).await.unwrap();
+        let mut stream = alice.connect(Arc::clone(&config)).await;
         let body = prost::Message::encode_to_vec(&request);
         let head = format!(
             "POST /v1/exchange HTTP/1.1\r\nhost: peer\r\nconnection: close\r\ncontent-length: {}\r\n\r\n",
@@ -320,8 +293,7 @@ async fn a_refusal_reaches_a_client_that_sends_its_whole_request_first() {
     let alice = authority.peer("alice").await;
     let length = 1 << 20;
     for (path, code) in [("/v1/exchange", "413"), ("/v1/nowhere", "404")] {
-        let config = Arc::clone(&authority.tls("net", "mallory", Timestamp::now(), &[]).current().client);
-        let mut stream = tls(&alice, config).await.unwrap();
+        let mut stream = alice.connect(authority.client("mallory")).await;
         let head = format!(
             "POST {path} HTTP/1.1\r\nhost: peer\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n"
         );

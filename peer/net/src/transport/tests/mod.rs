@@ -18,21 +18,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
+use rustls::{ClientConfig, HandshakeKind};
+use rustls_pki_types::ServerName;
 use sorcha_peer_core::Input;
 use sorcha_peer_core::event::{DialError, LinkUp};
 use sorcha_peer_core::message::{Frame, Message};
-use sorcha_peer_core::types::{Address, LinkId, OpId};
+use sorcha_peer_core::types::{Address, LinkId, OpId, PeerId};
 use sorcha_peer_identity::tls::TlsState;
 use sorcha_pki::authority::ROOT_VALIDITY;
 use sorcha_pki::{Authority, IssueRequest, SpiffeId, files};
 use tempfile::TempDir;
-use tokio::net::TcpStream;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tonic::transport::{Channel, Endpoint};
 
-use super::{Timeouts, Transport, TransportConfig};
+use super::{Transport, TransportConfig};
 use crate::http_client::open_channel;
 
 /// Longer than anything in these tests takes.
@@ -53,8 +57,8 @@ impl TestAuthority {
         Self { authority, directory: tempfile::tempdir().unwrap() }
     }
 
-    /// The certificates of a peer that trusts this CA and those in `more`.
-    fn tls(&self, network: &str, name: &str, at: Timestamp, more: &[&TestAuthority]) -> Arc<TlsState> {
+    /// Writes the certificates of a peer that trusts this CA and those in `more`.
+    fn issue(&self, network: &str, name: &str, at: Timestamp, more: &[&TestAuthority]) -> Arc<TlsState> {
         let identity = SpiffeId::new("example.org", network, name).unwrap();
         let issued = self.authority.issue(&IssueRequest::new(identity.clone(), at)).unwrap();
         let roots: String = std::iter::once(self)
@@ -66,8 +70,30 @@ impl TestAuthority {
         Arc::new(TlsState::load(&directory, identity, at).unwrap())
     }
 
+    fn tls_trusting(&self, name: &str, more: &[&TestAuthority]) -> Arc<TlsState> {
+        self.issue("net", name, Timestamp::now(), more)
+    }
+
+    fn tls(&self, name: &str) -> Arc<TlsState> {
+        self.tls_trusting(name, &[])
+    }
+
+    fn client(&self, name: &str) -> Arc<ClientConfig> {
+        Arc::clone(&self.tls(name).current().client)
+    }
+
+    /// Has a running peer load a new certificate, and the roots of this CA and those in `more`.
+    fn renew(&self, peer: &Peer, more: &[&TestAuthority]) {
+        self.tls_trusting(peer.tls().current().uri.peer(), more);
+        peer.tls().reload(Timestamp::now()).unwrap();
+    }
+
     async fn peer(&self, name: &str) -> Peer {
-        Peer::start(self.tls("net", name, Timestamp::now(), &[]), 1000).await
+        Peer::start(self.tls(name)).await
+    }
+
+    async fn peer_with(&self, name: &str, configure: impl FnOnce(&mut TransportConfig)) -> Peer {
+        Peer::start_with(self.tls(name), configure).await
     }
 }
 
@@ -79,23 +105,52 @@ struct Peer {
 }
 
 impl Peer {
-    async fn start(tls: Arc<TlsState>, links_max: usize) -> Self {
-        Self::start_with(tls, links_max, Timeouts::default()).await
-    }
-
-    async fn start_with(tls: Arc<TlsState>, links_max: usize, timeouts: Timeouts) -> Self {
-        let mut config = TransportConfig::on_loopback();
-        config.limits.links_max = links_max;
-        Self::start_as(tls, config, timeouts).await
+    async fn start(tls: Arc<TlsState>) -> Self {
+        Self::start_with(tls, |_| {}).await
     }
 
     #[expect(clippy::unused_async, reason = "sockets are opened within a runtime")]
-    async fn start_as(tls: Arc<TlsState>, config: TransportConfig, timeouts: Timeouts) -> Self {
+    async fn start_with(tls: Arc<TlsState>, configure: impl FnOnce(&mut TransportConfig)) -> Self {
+        let mut config = TransportConfig::on_loopback();
+        configure(&mut config);
         let (sender, inputs) = mpsc::channel(1024);
-        let started =
-            Transport::start(TransportConfig { timeouts, ..config }, tls, sender, axum::Router::new());
-        let (transport, at) = started.unwrap();
+        let (transport, at) = Transport::start(config, tls, sender, axum::Router::new()).unwrap();
         Self { transport, inputs, at }
+    }
+
+    fn tls(&self) -> &TlsState {
+        &self.transport.context.tls
+    }
+
+    /// Dials a new listener, with which the test plays the line to the remote peer.
+    async fn dial_line(&self) -> TcpListener {
+        let line = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        self.transport.dial(OpId(1), Address::new(line.local_addr().unwrap().to_string()), None);
+        line
+    }
+
+    /// Opens a TLS connection to this peer.
+    async fn connect(&self, config: Arc<ClientConfig>) -> TlsStream<TcpStream> {
+        let tcp = TcpStream::connect(self.at).await.unwrap();
+        TlsConnector::from(config).connect(ServerName::try_from("peer").unwrap(), tcp).await.unwrap()
+    }
+
+    async fn channel(&self, config: Arc<ClientConfig>) -> Channel {
+        open_channel(&Endpoint::from_static("http://peer"), self.connect(config).await).await.unwrap()
+    }
+
+    /// Sends `GET /v1/identity` over HTTP/1.1 after a full handshake. The answer is empty if this peer
+    /// refuses the certificate, which in TLS 1.3 happens after the client's handshake.
+    async fn get_identity(&self, config: &ClientConfig) -> String {
+        let mut config = config.clone();
+        config.alpn_protocols = vec![b"http/1.1".to_vec()];
+        let mut stream = self.connect(Arc::new(config)).await;
+        assert_eq!(stream.get_ref().1.handshake_kind(), Some(HandshakeKind::Full));
+        let request = b"GET /v1/identity HTTP/1.1\r\nhost: peer\r\nconnection: close\r\n\r\n";
+        let _ = stream.write_all(request).await;
+        let mut answer = Vec::new();
+        let _ = timeout(TIMEOUT, stream.read_to_end(&mut answer)).await.unwrap();
+        String::from_utf8(answer).unwrap()
     }
 
     fn address(&self) -> Address {
@@ -158,8 +213,14 @@ async fn link(one: &mut Peer, other: &mut Peer) -> (LinkUp, LinkUp) {
     (one.up().await, other.up().await)
 }
 
-async fn grpc_channel(connection: TlsStream<TcpStream>) -> Channel {
-    open_channel(&Endpoint::from_static("http://peer"), connection).await.unwrap()
+/// Starts alice and bob, without a link.
+async fn start_pair() -> (Peer, Peer) {
+    let authority = TestAuthority::new();
+    (authority.peer("alice").await, authority.peer("bob").await)
+}
+
+fn id(name: &str) -> PeerId {
+    PeerId::of_uri(&format!("spiffe://example.org/net/{name}"))
 }
 
 fn ping(sequence: u64) -> Frame {

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use jiff::Timestamp;
 use sorcha_peer_core::Input;
 use sorcha_peer_core::envelope::Header;
 use sorcha_peer_core::event::SendPriority;
@@ -38,8 +37,8 @@ impl PackingLink {
     /// `codings`: of the shop and of the office.
     async fn open(codings: [Codings; 2]) -> Self {
         let authority = TestAuthority::new();
-        let tls = authority.tls("net", "shop", Timestamp::now(), &[]);
-        let mut shop = Peer::start(Arc::clone(&tls), 10).await;
+        let tls = authority.tls("shop");
+        let mut shop = Peer::start(Arc::clone(&tls)).await;
         let mut office = authority.peer("office").await;
         let (at_shop, at_office) = link(&mut shop, &mut office).await;
         let record = v1::PeerRecord { uri: SHOP.into(), ..Default::default() };

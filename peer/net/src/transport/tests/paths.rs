@@ -1,27 +1,18 @@
 //! Links over local addresses, and links by hole punching.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
-use jiff::Timestamp;
 use sorcha_peer_core::event::{DialError, LinkOrigin, SendPriority};
 use sorcha_peer_core::path::{LinkPath, Punch};
-use sorcha_peer_core::types::{OpId, PeerId};
+use sorcha_peer_core::types::OpId;
 
-use super::{Peer, TestAuthority, link, ping};
-use crate::transport::{Timeouts, TransportConfig};
-
-fn id_of(name: &str) -> PeerId {
-    PeerId::of_uri(&format!("spiffe://example.org/net/{name}"))
-}
+use super::{Peer, TestAuthority, id, link, ping};
 
 /// Starts a peer that dials `office` from its shared port. Also returns the address at which `office` sees
 /// the peer.
 async fn start_shop(authority: &TestAuthority, name: &str, office: &mut Peer) -> (Peer, SocketAddr) {
-    let config = TransportConfig { shares_port: true, ..TransportConfig::on_loopback() };
-    let tls = authority.tls("net", name, Timestamp::now(), &[]);
-    let mut shop = Peer::start_as(tls, config, Timeouts::default()).await;
+    let mut shop = authority.peer_with(name, |config| config.shares_port = true).await;
     let (at_shop, at_office) = link(&mut shop, office).await;
     let seen_at = at_office.ends.unwrap().remote;
     assert_eq!(at_shop.ends.unwrap().local, seen_at);
@@ -38,7 +29,7 @@ async fn punch(authority: &TestAuthority, paris_expects: &str, rome_expects: &st
     let after = Duration::ZERO;
     paris.transport.punch(Punch {
         op,
-        peer: id_of(paris_expects),
+        peer: id(paris_expects),
         from: paris_at,
         to: rome_at,
         after,
@@ -46,7 +37,7 @@ async fn punch(authority: &TestAuthority, paris_expects: &str, rome_expects: &st
     });
     rome.transport.punch(Punch {
         op,
-        peer: id_of(rome_expects),
+        peer: id(rome_expects),
         from: rome_at,
         to: paris_at,
         after,
@@ -81,15 +72,13 @@ async fn each_side_of_a_punch_refuses_a_peer_that_was_not_introduced() {
 #[tokio::test]
 async fn a_local_link_and_its_replacement_confirm_no_address() {
     let authority = TestAuthority::new();
-    let tls = authority.tls("net", "alice", Timestamp::now(), &[]);
-    let mut alice = Peer::start(Arc::clone(&tls), 10).await;
+    let mut alice = authority.peer("alice").await;
     let mut bob = authority.peer("bob").await;
     let mut dialled_addresses = bob.transport.subscribe_dialled_addresses();
-    alice.transport.dial_local(OpId(1), bob.at, id_of("bob"));
+    alice.transport.dial_local(OpId(1), bob.at, id("bob"));
     assert_eq!((alice.up().await.path, bob.up().await.path), (LinkPath::Local, LinkPath::Local));
 
-    authority.tls("net", "alice", Timestamp::now(), &[]);
-    tls.reload(Timestamp::now()).unwrap();
+    authority.renew(&alice, &[]);
     alice.transport.trust_changed();
     assert_eq!((alice.up().await.path, bob.up().await.path), (LinkPath::Local, LinkPath::Local));
     assert!(dialled_addresses.try_recv().is_err());
@@ -99,12 +88,9 @@ async fn a_local_link_and_its_replacement_confirm_no_address() {
 #[tokio::test]
 async fn a_peer_without_lan_discovery_refuses_only_local_dials() {
     let authority = TestAuthority::new();
-    let mut config = TransportConfig::on_loopback();
-    config.discovery.lan = false;
-    let tls = authority.tls("net", "bob", Timestamp::now(), &[]);
-    let mut bob = Peer::start_as(tls, config, Timeouts::default()).await;
+    let mut bob = authority.peer_with("bob", |config| config.discovery.lan = false).await;
     let mut alice = authority.peer("alice").await;
-    alice.transport.dial_local(OpId(2), bob.at, id_of("bob"));
+    alice.transport.dial_local(OpId(2), bob.at, id("bob"));
     let error = alice.dial_failed().await;
     assert!(!matches!(error, DialError::Untrusted(_)), "{error}");
     let (_, at_bob) = link(&mut authority.peer("carol").await, &mut bob).await;
@@ -116,7 +102,7 @@ async fn another_member_or_a_stranger_at_a_local_address_is_only_the_wrong_peer(
     let authority = TestAuthority::new();
     let mut alice = authority.peer("alice").await;
     for mut wrong in [authority.peer("carol").await, TestAuthority::new().peer("bob").await] {
-        alice.transport.dial_local(OpId(1), wrong.at, id_of("bob"));
+        alice.transport.dial_local(OpId(1), wrong.at, id("bob"));
         let error = alice.dial_failed().await;
         assert!(matches!(error, DialError::OtherPeer { .. }), "{error}");
         assert!(wrong.inputs.try_recv().is_err());

@@ -1,4 +1,4 @@
-//! Pushes that wait together share a frame, if the remote peer reads such frames.
+//! Pushes that wait together share a frame.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use sorcha_proto::v1;
 use sorcha_proto::v1::frame::Body;
 
 use super::relay::{MockLink, exchange_hellos};
-use super::{TestAuthority, link};
+use super::{TestAuthority, link, start_pair};
 
 fn push(sequence: u64) -> Frame {
     let header = Header {
@@ -41,9 +41,7 @@ fn push(sequence: u64) -> Frame {
 
 #[tokio::test]
 async fn waiting_pushes_arrive_in_order_and_both_sides_count_the_bytes_of_their_groups() {
-    let authority = TestAuthority::new();
-    let mut alice = authority.peer("alice").await;
-    let mut bob = authority.peer("bob").await;
+    let (mut alice, mut bob) = start_pair().await;
     let (at_alice, at_bob) = link(&mut alice, &mut bob).await;
     exchange_hellos([(&mut alice, at_alice.link), (&mut bob, at_bob.link)]).await;
     let send = |sequence| alice.transport.send(at_alice.link, SendPriority::Push, &push(sequence)).unwrap();

@@ -4,36 +4,27 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use jiff::Timestamp;
-use rustls_pki_types::ServerName;
 use sorcha_peer_core::Input;
 use sorcha_peer_core::event::{DialError, LinkOrigin, LinkUp, SendPriority, TransportKind};
 use sorcha_peer_core::message::{Frame, Hello, Message};
 use sorcha_peer_core::payload::Codings;
 use sorcha_peer_core::register::OpenRegisters;
-use sorcha_peer_core::types::{LinkId, OpId, PeerId};
+use sorcha_peer_core::types::{LinkId, OpId};
 use sorcha_proto::v1;
 use sorcha_proto::v1::frame::Body;
 use sorcha_proto::v1::peer_link_client::PeerLinkClient;
 use sorcha_proto::v1::relay::Step;
 use sorcha_stopwatch::Stopwatch;
 use tokio::io::AsyncWriteExt as _;
-use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
-use tokio_rustls::TlsConnector;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
-use super::{Peer, TIMEOUT, TestAuthority, chunk, grpc_channel, link, ping};
-use crate::transport::Timeouts;
+use super::{Peer, TIMEOUT, TestAuthority, chunk, id, link, ping};
 use crate::transport::relay::connect_through;
 
 const CHUNK_BYTES: usize = 16 * 1024;
-
-fn id(name: &str) -> PeerId {
-    PeerId::of_uri(&format!("spiffe://example.org/net/{name}"))
-}
 
 pub(super) fn hello() -> Frame {
     let hello = Hello {
@@ -91,10 +82,7 @@ struct Network {
 
 impl Network {
     async fn start(authority: &TestAuthority) -> Self {
-        Self::with_alice(authority, authority.peer("alice").await).await
-    }
-
-    async fn with_alice(authority: &TestAuthority, mut alice: Peer) -> Self {
+        let mut alice = authority.peer("alice").await;
         let mut bob = authority.peer("bob").await;
         let mut carol = authority.peer("carol").await;
         let alice_to_carol = link_to_relay(&mut alice, &mut carol).await;
@@ -128,11 +116,7 @@ pub(super) struct MockLink {
 impl MockLink {
     /// Links to a peer as `mock`, with a Hello that names these frames.
     pub(super) async fn open(authority: &TestAuthority, peer: &mut Peer, extensions: &[u32]) -> Self {
-        let tls = authority.tls("net", "mock", Timestamp::now(), &[]);
-        let connector = TlsConnector::from(Arc::clone(&tls.current().client));
-        let tcp = TcpStream::connect(peer.at).await.unwrap();
-        let stream = connector.connect(ServerName::try_from("peer").unwrap(), tcp).await.unwrap();
-        let channel = grpc_channel(stream).await;
+        let channel = peer.channel(authority.client("mock")).await;
         let (outgoing, frames) = mpsc::channel(16);
         let answer = PeerLinkClient::new(channel).stream(ReceiverStream::new(frames)).await;
         let mut incoming = answer.unwrap().into_inner();
@@ -297,17 +281,16 @@ async fn a_relayed_link_carries_no_relayed_connections() {
 }
 
 #[tokio::test]
-async fn a_relay_that_is_silent_or_of_an_earlier_version_fails_the_dial() {
+async fn a_relay_that_is_silent_or_forwards_nothing_fails_the_dial() {
     let authority = TestAuthority::new();
-    let timeouts = Timeouts { handshake: Duration::from_secs(2), ..Timeouts::default() };
     let mut alice =
-        Peer::start_with(authority.tls("net", "alice", Timestamp::now(), &[]), 10, timeouts).await;
+        authority.peer_with("alice", |config| config.timeouts.handshake = Duration::from_secs(2)).await;
     let silent = MockLink::open(&authority, &mut alice, &[38]).await;
     assert_unreachable(&mut alice, silent.id, "bob", ["via mock", "no answer within 2s"]).await;
-    let mut earlier = MockLink::open(&authority, &mut alice, &[33, 34]).await;
-    assert_unreachable(&mut alice, earlier.id, "bob", ["via mock", "forwards nothing"]).await;
-    alice.transport.send(earlier.id, SendPriority::Bulk, &ping(1));
-    let next = earlier.incoming.message().await.unwrap().unwrap();
+    let mut unwilling = MockLink::open(&authority, &mut alice, &[33, 34]).await;
+    assert_unreachable(&mut alice, unwilling.id, "bob", ["via mock", "forwards nothing"]).await;
+    alice.transport.send(unwilling.id, SendPriority::Bulk, &ping(1));
+    let next = unwilling.incoming.message().await.unwrap().unwrap();
     assert!(matches!(next.body, Some(Body::Ping(_))), "{next:?}");
 }
 
@@ -343,11 +326,9 @@ async fn a_shutdown_of_the_relay_or_of_an_end_closes_the_relayed_link_at_once() 
 #[tokio::test]
 async fn a_renewed_certificate_closes_a_relayed_link() {
     let authority = TestAuthority::new();
-    let tls = authority.tls("net", "alice", Timestamp::now(), &[]);
-    let mut network = Network::with_alice(&authority, Peer::start(Arc::clone(&tls), 10).await).await;
+    let mut network = Network::start(&authority).await;
     let (_, at_bob) = network.relayed_link().await;
-    authority.tls("net", "alice", Timestamp::now(), &[]);
-    tls.reload(Timestamp::now()).unwrap();
+    authority.renew(&network.alice, &[]);
     network.alice.transport.trust_changed();
     assert_eq!(network.bob.down(at_bob.link).await, "the remote peer closed the link");
 }
@@ -429,7 +410,7 @@ async fn a_relay_closes_a_connection_that_it_would_have_to_buffer_beyond_its_win
 }
 
 #[tokio::test]
-async fn a_busy_connection_gets_a_wide_window_unless_its_relay_is_of_an_earlier_version() {
+async fn a_busy_connection_gets_a_wide_window_unless_its_relay_drops_the_offer() {
     for (passes_offers, window) in [(true, 1024 * 1024), (false, 256 * 1024)] {
         let authority = TestAuthority::new();
         let mut alice = authority.peer("alice").await;

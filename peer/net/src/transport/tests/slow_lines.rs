@@ -2,35 +2,31 @@
 
 use std::time::Duration;
 
-use jiff::Timestamp;
 use sorcha_peer_core::event::{SendPriority, TransportKind};
-use sorcha_peer_core::types::{Address, OpId, PeerId};
+use sorcha_peer_core::types::OpId;
 use sorcha_stopwatch::Stopwatch;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::time::sleep;
 
-use super::{Peer, TestAuthority, chunk, link, ping};
-use crate::transport::{Timeouts, TransportConfig};
+use super::{Peer, TestAuthority, chunk, id, link, ping, start_pair};
+use crate::transport::TransportConfig;
 
 /// The lowest limit that the settings allow.
 const LIMIT: usize = 16 * 1024;
 
 async fn limited_peer(authority: &TestAuthority, name: &str) -> Peer {
-    let limit = Some(LIMIT as u64);
-    let mut config = TransportConfig::on_loopback();
-    config.links.upload_max = limit;
-    config.links.download_max = limit;
-    Peer::start_as(authority.tls("net", name, Timestamp::now(), &[]), config, Timeouts::default()).await
+    let limit = |config: &mut TransportConfig| {
+        config.links.upload_max = Some(LIMIT as u64);
+        config.links.download_max = Some(LIMIT as u64);
+    };
+    authority.peer_with(name, limit).await
 }
 
 #[tokio::test]
 async fn a_dial_does_not_time_out_while_bytes_arrive() {
-    let authority = TestAuthority::new();
-    let mut alice = authority.peer("alice").await;
-    let bob = authority.peer("bob").await;
-    let line = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    alice.transport.dial(OpId(1), Address::new(line.local_addr().unwrap().to_string()), None);
+    let (mut alice, bob) = start_pair().await;
+    let line = alice.dial_line().await;
     let (mut from_alice, mut to_alice) = line.accept().await.unwrap().0.into_split();
     let (mut from_bob, mut to_bob) = TcpStream::connect(bob.at).await.unwrap().into_split();
     tokio::spawn(async move { tokio::io::copy(&mut from_alice, &mut to_bob).await });
@@ -50,7 +46,7 @@ async fn a_local_link_is_not_limited() {
     let authority = TestAuthority::new();
     let mut alice = limited_peer(&authority, "alice").await;
     let mut bob = limited_peer(&authority, "bob").await;
-    alice.transport.dial_local(OpId(1), bob.at, PeerId::of_uri("spiffe://example.org/net/bob"));
+    alice.transport.dial_local(OpId(1), bob.at, id("bob"));
     let at_alice = alice.up().await.link;
     let at_bob = bob.up().await.link;
     let start = Stopwatch::start();
@@ -83,11 +79,8 @@ async fn an_urgent_frame_overtakes_what_waits_for_the_upload_limit() {
 
 #[tokio::test]
 async fn on_a_slow_link_a_frame_arrives_without_waiting_for_those_behind_it() {
-    let authority = TestAuthority::new();
-    let mut alice = authority.peer("alice").await;
-    let mut bob = authority.peer("bob").await;
-    let line = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    alice.transport.dial(OpId(1), Address::new(line.local_addr().unwrap().to_string()), None);
+    let (mut alice, mut bob) = start_pair().await;
+    let line = alice.dial_line().await;
     let (mut near, _) = line.accept().await.unwrap();
     let mut far = TcpStream::connect(bob.at).await.unwrap();
     let link = tokio::select! {

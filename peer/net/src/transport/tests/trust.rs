@@ -3,21 +3,17 @@
 use std::sync::Arc;
 
 use jiff::{SignedDuration, Timestamp};
+use rustls::ClientConfig;
 use rustls::client::Resumption;
-use rustls::{ClientConfig, HandshakeKind};
 use rustls_pki_types::pem::PemObject as _;
-use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use sorcha_peer_core::event::{DialError, LinkOrigin, TransportKind};
 use sorcha_peer_core::types::{Address, OpId};
-use sorcha_peer_identity::tls::TlsState;
 use sorcha_tls::{CertificateVerifier, HTTP1, HTTP2};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::time::timeout;
-use tokio_rustls::{TlsAcceptor, TlsConnector};
+use tokio_rustls::TlsAcceptor;
 
-use super::{Peer, TIMEOUT, TestAuthority, link};
-use crate::transport::{Timeouts, TransportConfig};
+use super::{Peer, TestAuthority, link};
 
 #[track_caller]
 fn assert_untrusted(error: &DialError, part: &str) {
@@ -35,25 +31,11 @@ async fn assert_no_link(mut trusted: Peer, mut other: Peer, error: &str, error_o
     assert!(trusted.inputs.try_recv().is_err());
 }
 
-/// A client that connects in spite of its certificate gets no answer.
-async fn assert_no_answer(trusted: &Peer, tls: &TlsState) {
-    let mut config = ClientConfig::clone(&tls.current().client);
-    config.alpn_protocols = vec![b"http/1.1".to_vec()];
-    let tcp = TcpStream::connect(trusted.at).await.unwrap();
-    let connector = TlsConnector::from(Arc::new(config));
-    // In TLS 1.3 the answer to a client's certificate comes after its handshake.
-    let mut stream = connector.connect(ServerName::try_from("peer").unwrap(), tcp).await.unwrap();
-    let _ = stream.write_all(b"GET /v1/identity HTTP/1.1\r\nhost: peer\r\nconnection: close\r\n\r\n").await;
-    let mut answer = Vec::new();
-    let _ = timeout(TIMEOUT, stream.read_to_end(&mut answer)).await.unwrap();
-    assert_eq!(String::from_utf8(answer).unwrap(), "");
-}
-
 #[tokio::test]
 async fn a_peer_of_an_unknown_ca_is_refused_in_both_directions() {
     let ours = TestAuthority::new();
     let theirs = TestAuthority::new();
-    let other = Peer::start(theirs.tls("net", "mallory", Timestamp::now(), &[&ours]), 10).await;
+    let other = Peer::start(theirs.tls_trusting("mallory", &[&ours])).await;
     let error_of_other = "it refuses this peer's certificate (CertificateUnknown)";
     assert_no_link(ours.peer("alice").await, other, "is signed by an unknown CA", error_of_other).await;
 }
@@ -63,9 +45,9 @@ async fn an_expired_certificate_is_refused_in_both_directions() {
     let past = Timestamp::now() - SignedDuration::from_hours(31 * 24);
     let authority = TestAuthority::at(past);
     let trusted = authority.peer("alice").await;
-    let tls = authority.tls("net", "old", past, &[]);
-    assert_no_answer(&trusted, &tls).await;
-    let other = Peer::start(tls, 10).await;
+    let tls = authority.issue("net", "old", past, &[]);
+    assert_eq!(trusted.get_identity(&tls.current().client).await, "");
+    let other = Peer::start(tls).await;
     let error_of_other = "is not dialled: the certificate expired at";
     assert_no_link(trusted, other, "spiffe://example.org/net/old expired at", error_of_other).await;
 }
@@ -75,9 +57,9 @@ async fn a_certificate_that_is_not_valid_yet_is_refused_in_both_directions() {
     let authority = TestAuthority::new();
     let future = Timestamp::now() + SignedDuration::from_hours(24);
     let trusted = authority.peer("alice").await;
-    let tls = authority.tls("net", "early", future, &[]);
-    assert_no_answer(&trusted, &tls).await;
-    let other = Peer::start(tls, 10).await;
+    let tls = authority.issue("net", "early", future, &[]);
+    assert_eq!(trusted.get_identity(&tls.current().client).await, "");
+    let other = Peer::start(tls).await;
     let error_of_other = "is not dialled: the certificate is not valid before";
     assert_no_link(trusted, other, "spiffe://example.org/net/early is not valid before", error_of_other)
         .await;
@@ -87,7 +69,7 @@ async fn a_certificate_that_is_not_valid_yet_is_refused_in_both_directions() {
 async fn a_peer_of_another_network_is_refused_in_both_directions() {
     let authority = TestAuthority::new();
     let mut alice = authority.peer("alice").await;
-    let mut other = Peer::start(authority.tls("elsewhere", "bob", Timestamp::now(), &[]), 10).await;
+    let mut other = Peer::start(authority.issue("elsewhere", "bob", Timestamp::now(), &[])).await;
     let error =
         "spiffe://example.org/elsewhere/bob belongs to the network 'elsewhere', and this peer to 'net'";
     alice.dial(1, &other);
@@ -103,21 +85,17 @@ async fn a_peer_of_another_network_is_refused_in_both_directions() {
 async fn the_next_handshake_uses_reloaded_certificates() {
     let authority = TestAuthority::new();
     let stranger = TestAuthority::new();
-    let tls = authority.tls("net", "alice", Timestamp::now(), &[]);
-    let mut alice = Peer::start(tls.clone(), 10).await;
-    let mut bob = Peer::start(stranger.tls("net", "bob", Timestamp::now(), &[&authority]), 10).await;
+    let mut alice = authority.peer("alice").await;
+    let mut bob = Peer::start(stranger.tls_trusting("bob", &[&authority])).await;
     alice.dial(1, &bob);
     let error = alice.dial_failed().await;
     assert_untrusted(&error, "unknown CA");
     assert!(error.to_failure().untrusted_uri.is_some_and(|uri| uri.ends_with("/net/bob")), "{error:?}");
     assert!(!error.to_failure().is_web_server, "{error:?}");
-    // The same directory, written again with one more root.
-    authority.tls("net", "alice", Timestamp::now(), &[&stranger]);
-    tls.reload(Timestamp::now()).unwrap();
+    authority.renew(&alice, &[&stranger]);
     link(&mut alice, &mut bob).await;
     // Without that root again, new links are refused.
-    authority.tls("net", "alice", Timestamp::now(), &[]);
-    tls.reload(Timestamp::now()).unwrap();
+    authority.renew(&alice, &[]);
     bob.dial(2, &alice);
     assert_untrusted(&bob.dial_failed().await, "it refuses this peer's certificate");
 }
@@ -127,7 +105,7 @@ async fn start_web_server(authority: &TestAuthority) -> Address {
     /// The tag of a `dNSName` (RFC 5280 § 4.2.1.6). A name's tag and length are the two bytes before it.
     const DNS_NAME_TAG: u8 = 0x82;
     const URI: &[u8] = b"spiffe://example.org/net/portal";
-    authority.tls("net", "portal", Timestamp::now(), &[]);
+    authority.tls("portal");
     let directory = authority.directory.path().join("net-portal");
     let mut certificate = CertificateDer::from_pem_file(directory.join("tls.crt")).unwrap().to_vec();
     let uri_start = certificate.windows(URI.len()).position(|bytes| bytes == URI).unwrap();
@@ -151,10 +129,8 @@ async fn a_dial_that_meets_a_web_server_says_so() {
     let authority = TestAuthority::new();
     let portal = start_web_server(&authority).await;
     for first in [TransportKind::Stream, TransportKind::Exchange] {
-        let mut config = TransportConfig::on_loopback();
-        config.links.rungs = vec![first, TransportKind::Rest];
-        let tls = authority.tls("net", "alice", Timestamp::now(), &[]);
-        let mut alice = Peer::start_as(tls, config, Timeouts::default()).await;
+        let rungs = vec![first, TransportKind::Rest];
+        let mut alice = authority.peer_with("alice", |config| config.links.rungs = rungs).await;
         alice.transport.dial(OpId(1), portal.clone(), None);
         let failure = alice.dial_failed().await.to_failure();
         assert!(failure.is_web_server, "{first:?}: {failure:?}");
@@ -165,45 +141,26 @@ async fn a_dial_that_meets_a_web_server_says_so() {
 async fn a_client_cannot_skip_the_check_by_session_resumption() {
     let authority = TestAuthority::new();
     let stranger = TestAuthority::new();
-    let tls = authority.tls("net", "alice", Timestamp::now(), &[&stranger]);
-    let alice = Peer::start(tls.clone(), 10).await;
-    let mut config =
-        ClientConfig::clone(&stranger.tls("net", "bob", Timestamp::now(), &[&authority]).current().client);
+    let alice = Peer::start(authority.tls_trusting("alice", &[&stranger])).await;
+    let mut config = ClientConfig::clone(&stranger.tls_trusting("bob", &[&authority]).current().client);
     config.resumption = Resumption::in_memory_sessions(8);
-    config.alpn_protocols = vec![b"http/1.1".to_vec()];
-    let connector = TlsConnector::from(Arc::new(config));
-    let ask = async || {
-        let tcp = TcpStream::connect(alice.at).await.unwrap();
-        let mut stream = connector.connect(ServerName::try_from("peer").unwrap(), tcp).await.unwrap();
-        assert_eq!(stream.get_ref().1.handshake_kind(), Some(HandshakeKind::Full));
-        let request = b"GET /v1/identity HTTP/1.1\r\nhost: peer\r\nconnection: close\r\n\r\n";
-        let _ = stream.write_all(request).await;
-        let mut answer = Vec::new();
-        let _ = timeout(TIMEOUT, stream.read_to_end(&mut answer)).await.unwrap();
-        String::from_utf8(answer).unwrap()
-    };
     for _ in 0..2 {
-        assert!(ask().await.starts_with("HTTP/1.1 200 OK"));
+        assert!(alice.get_identity(&config).await.starts_with("HTTP/1.1 200 OK"));
     }
-    authority.tls("net", "alice", Timestamp::now(), &[]);
-    tls.reload(Timestamp::now()).unwrap();
-    assert_eq!(ask().await, "");
+    authority.renew(&alice, &[]);
+    assert_eq!(alice.get_identity(&config).await, "");
 }
 
 #[tokio::test]
 async fn a_link_is_replaced_when_either_certificate_changes_and_stays_open_meanwhile() {
     let authority = TestAuthority::new();
-    let of_alice = authority.tls("net", "alice", Timestamp::now(), &[]);
-    let of_bob = authority.tls("net", "bob", Timestamp::now(), &[]);
-    let mut alice = Peer::start(of_alice.clone(), 10).await;
-    let mut bob = Peer::start(of_bob.clone(), 10).await;
+    let mut alice = authority.peer("alice").await;
+    let mut bob = authority.peer("bob").await;
     let (first, _) = link(&mut alice, &mut bob).await;
     alice.transport.trust_changed();
-    alice.transport.certificate_seen(first.link, &of_bob.current().certificate);
+    alice.transport.certificate_seen(first.link, &bob.tls().current().certificate);
 
-    // The same directory with a new certificate, as a renewal leaves it.
-    authority.tls("net", "alice", Timestamp::now(), &[]);
-    of_alice.reload(Timestamp::now()).unwrap();
+    authority.renew(&alice, &[]);
     alice.transport.trust_changed();
     let second = alice.up().await;
     assert_eq!((second.opened, &second.peer), (LinkOrigin::Replacement, &first.peer));
@@ -212,30 +169,26 @@ async fn a_link_is_replaced_when_either_certificate_changes_and_stays_open_meanw
     assert_eq!(
         alice.transport.link_count(),
         2,
-        "the core ends the first one, once the second has text hello"
+        "the core ends the first one, once the second has exchanged Hellos"
     );
 
     // The certificate of the other side, which cannot dial: its record shows the new one.
-    authority.tls("net", "bob", Timestamp::now(), &[]);
-    of_bob.reload(Timestamp::now()).unwrap();
+    authority.renew(&bob, &[]);
     bob.transport.trust_changed();
-    alice.transport.certificate_seen(second.link, &of_bob.current().certificate);
+    alice.transport.certificate_seen(second.link, &bob.tls().current().certificate);
     assert_eq!(alice.up().await.opened, LinkOrigin::Replacement);
 }
 
 #[tokio::test]
 async fn a_link_is_replaced_if_the_certificate_changes_during_its_handshake() {
     let authority = TestAuthority::new();
-    let of_alice = authority.tls("net", "alice", Timestamp::now(), &[]);
-    let mut alice = Peer::start(of_alice.clone(), 10).await;
+    let mut alice = authority.peer("alice").await;
     let bob = authority.peer("bob").await;
-    let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    alice.transport.dial(OpId(1), Address::new(proxy.local_addr().unwrap().to_string()), None);
+    let proxy = alice.dial_line().await;
     let (mut client, _) = proxy.accept().await.unwrap();
     client.peek(&mut [0]).await.unwrap();
 
-    authority.tls("net", "alice", Timestamp::now(), &[]);
-    of_alice.reload(Timestamp::now()).unwrap();
+    authority.renew(&alice, &[]);
     alice.transport.trust_changed();
     tokio::spawn(async move {
         loop {
@@ -252,15 +205,13 @@ async fn a_link_is_replaced_if_the_certificate_changes_during_its_handshake() {
 async fn a_link_to_a_peer_that_is_no_longer_trusted_is_closed() {
     let authority = TestAuthority::new();
     let old = TestAuthority::new();
-    let of_alice = authority.tls("net", "alice", Timestamp::now(), &[&old]);
-    let mut alice = Peer::start(of_alice.clone(), 10).await;
-    let mut bob = Peer::start(old.tls("net", "bob", Timestamp::now(), &[&authority]), 10).await;
+    let mut alice = Peer::start(authority.tls_trusting("alice", &[&old])).await;
+    let mut bob = Peer::start(old.tls_trusting("bob", &[&authority])).await;
     let mut carol = authority.peer("carol").await;
     let (to_bob, _) = link(&mut alice, &mut bob).await;
     link(&mut alice, &mut carol).await;
     assert_eq!(alice.transport.roots_in_use().len(), 2);
-    authority.tls("net", "alice", Timestamp::now(), &[]);
-    of_alice.reload(Timestamp::now()).unwrap();
+    authority.renew(&alice, &[]);
     alice.transport.close_untrusted();
     let reason = alice.down(to_bob.link).await;
     assert!(reason.contains("no longer trusted") && reason.contains("unknown CA"), "{reason}");
