@@ -111,7 +111,7 @@ impl RunningPeer {
             listeners.admin_address.clone(),
             config.discovery.heartbeat_interval,
         );
-        let reports = Arc::new(reports.with_roots(Arc::clone(&parts.tls)));
+        let reports = Arc::new(reports);
         let tasks = BackgroundTasks::spawn(config, file, &parts, sources, &reports, &stopping);
         let api_address = listeners.local_address.clone();
         let started = || started(&parts.node, &api_address);

@@ -101,22 +101,18 @@ impl AddressBook {
         }
     }
 
-    /// Remembers the latest record of a peer.
     pub(crate) fn save_record(&self, record: Arc<SignedRecord>) {
         self.store.save_record(record);
     }
 
-    /// Forgets the record of a peer.
     pub(crate) fn delete_record(&self, peer: PeerId) {
         self.store.delete_record(peer);
     }
 
-    /// Replaces the addresses of the peers on this LAN.
     pub(crate) fn set_neighbours(&self, neighbours: Neighbours) {
         self.neighbours.send_replace(neighbours);
     }
 
-    /// Replaces the addresses of the links through NATs.
     pub(crate) fn set_punched_paths(&self, paths: PunchedPaths) {
         self.punched_paths.send_replace(paths);
     }
@@ -128,13 +124,13 @@ impl AddressBook {
 
     /// Remembers the addresses at which this peer has dialled its linked `peers`, except the `configured`
     /// ones, and forgets those of former members. Returns the fallback addresses to dial now.
-    pub(crate) fn refresh_fallback<'a>(
+    pub(crate) fn refresh_fallback(
         &self,
-        peers: impl Iterator<Item = &'a PeerView>,
+        peers: &[PeerView],
         configured: &[String],
         is_member: impl Fn(&str) -> bool,
     ) -> Vec<String> {
-        let known: Vec<_> = peers.map(KnownMember::from).collect();
+        let known: Vec<_> = peers.iter().map(KnownMember::from).collect();
         self.fallback.send_if_modified(|fallback| {
             let before = fallback.clone();
             fallback.update(&known, configured, is_member);

@@ -26,11 +26,9 @@ use tokio_util::sync::CancellationToken;
 
 pub use self::settings::{TEST_REGISTER, count_processors};
 use crate::address_book::{AddressBook, SavedAddresses};
-use crate::awaited_origins::AwaitedOrigins;
 use crate::bans::{self, BanFile};
 use crate::counted_time::CountedTimeFile;
 use crate::driver::{Batch, Completions, Driver, Effects, InputChannels, Stop};
-use crate::handle::history::EventHistory;
 use crate::handle::{Command, HandleSetup, NodeHandle, OwnLabels};
 use crate::members::{MEMBERS_DIRECTORY, RosterExchange};
 use crate::partners::Partners;
@@ -48,10 +46,8 @@ pub const EVENTS_MAX: usize = 1_024;
 /// Why the parts of a peer cannot be created on this machine.
 #[derive(Debug, thiserror::Error)]
 pub enum AssemblyError {
-    /// The store does not open.
     #[error("state.directory: {0}")]
     Store(#[from] OpenError),
-    /// The peer port does not open.
     #[error("listen.peer: {0}")]
     PeerPort(String),
     /// The system refuses a thread or a signal handler.
@@ -102,27 +98,20 @@ impl SavedState {
 
 /// The handles that the APIs and the background tasks share.
 pub struct Parts {
-    /// Sends requests to the main loop, and reads the store.
     pub node: NodeHandle,
-    /// The peer's certificate and the roots that it trusts.
     pub tls: Arc<TlsState>,
-    /// What the probes report.
     pub readiness: Readiness,
-    /// What `/metrics` reports.
     pub metrics: Metrics,
-    /// The links to other peers.
     pub transport: Transport,
     /// Where the transport listens, with the actual port.
     pub peer_address: SocketAddr,
     /// Finds the peers on this LAN, once it runs.
     pub lan: Arc<LanDiscovery>,
-    /// Remembers the addresses of other peers.
     pub address_book: AddressBook,
     /// Sends inputs to the core.
     pub completions: Completions,
     /// Saves the bans that are in force.
     pub ban_file: BanFile,
-    /// The addresses of other trust domains.
     pub partners: Partners,
     /// Only in a network without an operator.
     pub roster_exchange: Option<RosterExchange>,
@@ -132,13 +121,9 @@ pub struct Parts {
 /// services to start.
 #[derive(Debug, Clone)]
 pub struct PeerPortParts {
-    /// Sends requests to the main loop, and reads the store.
     pub node: NodeHandle,
-    /// The peer's certificate and the roots that it trusts.
     pub tls: Arc<TlsState>,
-    /// What the probes report.
     pub readiness: Readiness,
-    /// The addresses of other trust domains.
     pub partners: Partners,
     /// Set as soon as the transport has started.
     pub transport: Arc<OnceLock<Transport>>,
@@ -146,11 +131,7 @@ pub struct PeerPortParts {
 
 /// The core with its inputs and effects, before it runs.
 pub struct MainLoop {
-    core: Peer,
-    clock: Clock,
-    effects: Effects,
-    history: EventHistory,
-    awaited_origins: AwaitedOrigins,
+    driver: Driver,
     /// Frames and changes of links.
     pub network: mpsc::Receiver<Input>,
     /// The requests of [`NodeHandle`].
@@ -166,9 +147,8 @@ impl MainLoop {
         stop_now: CancellationToken,
         links_deadline: Duration,
     ) -> impl Future<Output = Instant> {
-        let Self { core, clock, effects, history, awaited_origins, network, commands } = self;
-        let inputs = InputChannels { network, commands, stop, stop_now };
-        Driver::new(core, clock, effects, history, awaited_origins).run(inputs, links_deadline)
+        let Self { driver, network, commands } = self;
+        driver.run(InputChannels { network, commands, stop, stop_now }, links_deadline)
     }
 }
 
@@ -181,7 +161,7 @@ pub fn connect_parts(
     state: SavedState,
     services: impl FnOnce(PeerPortParts) -> Router,
 ) -> Result<(Parts, MainLoop), AssemblyError> {
-    let SavedState { store, recovered, own_labels, bans, address_book, addresses, counted_time } = state;
+    let SavedState { store, recovered, own_labels, mut bans, address_book, addresses, counted_time } = state;
     let readiness = Readiness::new(Arc::clone(&tls));
 
     let current_bans = watch::Sender::new(bans.clone());
@@ -229,24 +209,16 @@ pub fn connect_parts(
         roster_exchange,
     };
 
-    let bans = parts.enforce_bans(bans);
+    bans.extend(bans::list_configured(&parts.tls.current(), wall_now()));
+    parts.transport.set_bans(&bans);
     let clock = Clock::start();
     let core = parts.create_core(config, recovered, bans, addresses, counted_time.at_start, clock);
     let effects = parts.create_effects(current_bans, counted_time)?;
-    let history = parts.node.history().clone();
-    let awaited_origins = parts.node.sync().awaited_origins().clone();
-    Ok((parts, MainLoop { core, clock, effects, history, awaited_origins, network, commands }))
+    let driver = Driver::new(core, clock, effects, &parts.node);
+    Ok((parts, MainLoop { driver, network, commands }))
 }
 
 impl Parts {
-    /// Adds the bans of the configuration to the saved ones, and passes all to the transport. Returns them
-    /// for the core.
-    fn enforce_bans(&self, mut bans: Vec<Ban>) -> Vec<Ban> {
-        bans.extend(bans::list_configured(&self.tls.current(), wall_now()));
-        self.transport.set_bans(&bans);
-        bans
-    }
-
     fn create_core(
         &self,
         config: &Config,

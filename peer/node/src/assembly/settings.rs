@@ -101,7 +101,7 @@ pub(super) fn register_settings(
     RegisterSettings {
         configured: config.registers.clone(),
         own_labels: Arc::new(own_labels),
-        tls: Some(Arc::clone(tls)),
+        tls: Arc::clone(tls),
     }
 }
 
@@ -111,6 +111,7 @@ pub(super) fn core_settings(config: &Config, port: u16, registers: &RegisterSett
     if advertise.is_empty() && specific {
         advertise.push(std::net::SocketAddr::new(config.listen.peer.ip(), port).to_string());
     }
+    let credentials = registers.tls.current();
     let mut core_registers = config.registers.clone();
     // The operator's test must work with `registers.onlyListed` too.
     core_registers.open.push(TEST_REGISTER.to_owned());
@@ -135,8 +136,8 @@ pub(super) fn core_settings(config: &Config, port: u16, registers: &RegisterSett
         } else {
             OpenRegisters::All
         },
-        trust_domains: registers.tls.iter().flat_map(|tls| tls.current().trust_domains()).collect(),
-        sharing: registers.tls.as_ref().map_or_default(|tls| tls.current().open_sharing()),
+        trust_domains: credentials.trust_domains(),
+        sharing: credentials.open_sharing(),
         registers: core_registers,
         kept_labels: registers.own_labels.list().before_upgrade,
         traversal: Some(TraversalConfig { punches: punches_holes(config) }),

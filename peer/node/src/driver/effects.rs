@@ -36,7 +36,7 @@ const LOADS_PER_READ: usize = 32;
 
 /// Operations that are cheaper when many of them start together.
 #[derive(Debug, Default)]
-pub struct Batch {
+pub(crate) struct Batch {
     loads: Vec<(OpId, TxId)>,
     lookups: Vec<(OpId, Vec<TxId>)>,
     keys: Vec<(OpId, String)>,
@@ -44,32 +44,26 @@ pub struct Batch {
 }
 
 /// The parts of the peer that carry out effects.
-pub struct Effects {
-    /// Transactions and cursors.
-    pub store: Store,
-    /// Links to other peers.
-    pub transport: Transport,
-    /// Sends beacons.
-    pub lan: Arc<LanDiscovery>,
-    /// Remembers the records of other peers, and the peers on this LAN.
-    pub address_book: AddressBook,
-    /// Counts frames, events and refused submissions.
-    pub metrics: Metrics,
+pub(crate) struct Effects {
+    pub(crate) store: Store,
+    pub(crate) transport: Transport,
+    pub(crate) lan: Arc<LanDiscovery>,
+    pub(crate) address_book: AddressBook,
+    pub(crate) metrics: Metrics,
     /// Verifies signatures, and signs this peer's record.
-    pub signatures: SignaturePool,
-    pub signer: HeaderSigner,
+    pub(crate) signatures: SignaturePool,
+    pub(crate) signer: HeaderSigner,
     /// Whether bodies are compressed for other peers.
-    pub compresses: bool,
+    pub(crate) compresses: bool,
     /// The current bans, for the task that saves them.
-    pub bans: watch::Sender<Vec<Ban>>,
+    pub(crate) bans: watch::Sender<Vec<Ban>>,
     /// The counted time, for the task that saves it.
-    pub counted_time: watch::Sender<WallTime>,
+    pub(crate) counted_time: watch::Sender<WallTime>,
     /// The origins whose idempotency keys count here.
-    pub failover: watch::Receiver<Failover>,
-    /// Carries the results back to the driver.
-    pub completions: Completions,
+    pub(crate) failover: watch::Receiver<Failover>,
+    pub(crate) completions: Completions,
     /// Started at the end of the driver's turn.
-    pub batch: Batch,
+    pub(crate) batch: Batch,
 }
 
 impl Effects {
@@ -217,24 +211,18 @@ impl Effects {
             });
         }
         if !lookups.is_empty() {
-            let store = self.store.clone();
-            let completions = self.completions.clone();
-            tokio::task::spawn_blocking(move || look_up(&store, lookups, &completions));
+            self.read_many(move |store| look_up(store, lookups));
         }
         if !keys.is_empty() {
-            let store = self.store.clone();
-            let completions = self.completions.clone();
-            tokio::task::spawn_blocking(move || look_up_keys(&store, &keys, &completions));
+            self.read_many(move |store| look_up_keys(store, &keys));
         }
         for loads in loads.chunks(LOADS_PER_READ) {
             let (ops, ids): (Vec<OpId>, Vec<TxId>) = loads.iter().copied().unzip();
-            let store = self.store.clone();
-            let completions = self.completions.clone();
             let compresses = self.compresses;
             let credentials = self.signer.credentials();
-            tokio::task::spawn_blocking(move || {
-                let loaded = ops.into_iter().zip(load_envelopes(&store, &ids, compresses, &credentials));
-                completions.send_all(loaded.map(|(op, found)| Input::Loaded { op, found }));
+            self.read_many(move |store| {
+                let loaded = ops.into_iter().zip(load_envelopes(store, &ids, compresses, &credentials));
+                loaded.map(|(op, found)| Input::Loaded { op, found })
             });
         }
     }
@@ -266,9 +254,13 @@ impl Effects {
 
     /// Calls the store on a blocking thread.
     fn read(&self, work: impl FnOnce(&Store) -> Input + Send + 'static) {
+        self.read_many(move |store| [work(store)]);
+    }
+
+    fn read_many<I: IntoIterator<Item = Input>>(&self, work: impl FnOnce(&Store) -> I + Send + 'static) {
         let store = self.store.clone();
         let completions = self.completions.clone();
-        tokio::task::spawn_blocking(move || completions.send(work(&store)));
+        tokio::task::spawn_blocking(move || completions.send_all(work(&store)));
     }
 }
 
@@ -277,7 +269,7 @@ fn log_failure(op: OpId, error: &StoreFault) {
 }
 
 /// Answers all lookups with one read of the store.
-fn look_up(store: &Store, lookups: Vec<(OpId, Vec<TxId>)>, completions: &Completions) {
+fn look_up(store: &Store, lookups: Vec<(OpId, Vec<TxId>)>) -> Vec<Input> {
     let ids: Vec<TxId> = lookups.iter().flat_map(|(_, ids)| ids).copied().collect();
     // A store that cannot be read counts as empty.
     let held = store.presence(&ids).unwrap_or_else(|error| {
@@ -287,19 +279,20 @@ fn look_up(store: &Store, lookups: Vec<(OpId, Vec<TxId>)>, completions: &Complet
     let mut held = held.into_iter();
     let answer =
         |(op, ids): (OpId, Vec<TxId>)| Input::LookedUp { op, held: held.by_ref().take(ids.len()).collect() };
-    completions.send_all(lookups.into_iter().map(answer));
+    lookups.into_iter().map(answer).collect()
 }
 
 /// Answers all lookups of idempotency keys with one read of the store.
-fn look_up_keys(store: &Store, lookups: &[(OpId, String)], completions: &Completions) {
+fn look_up_keys(store: &Store, lookups: &[(OpId, String)]) -> Vec<Input> {
     let keys: Vec<&str> = lookups.iter().map(|(_, key)| key.as_str()).collect();
     let found = store.find_idempotency_keys(&keys);
     let found = found
         .inspect_err(|error| tracing::warn!("looking up {} idempotency keys failed: {error}", keys.len()));
-    completions.send_all(lookups.iter().enumerate().map(|(index, (op, _))| {
+    let answer = |(index, (op, _)): (usize, &(OpId, String))| {
         let result = found.as_ref().map(|found| found[index]).map_err(StoreFault::clone);
         Input::IdempotencyKeyLookedUp { op: *op, result }
-    }));
+    };
+    lookups.iter().enumerate().map(answer).collect()
 }
 
 fn to_payload(bytes: Bytes, compresses: bool) -> Payload {

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::time::{Duration, Instant};
 
-use sorcha_peer_core::event::{Accepted, Event, Privacy, RestoreOutcome, Submit, SubmitRefused};
+use sorcha_peer_core::event::{Accepted, Event, Privacy, RestoreOutcome, SubmitRefused};
 use sorcha_peer_core::peer::Peer;
 use sorcha_peer_core::types::{Now, WallTime};
 use sorcha_peer_core::{Input, Output};
@@ -26,12 +26,12 @@ use tokio::time::Sleep;
 use tokio_util::sync::CancellationToken;
 
 pub use self::completions::Completions;
-pub use self::effects::{Batch, Effects};
+pub(crate) use self::effects::{Batch, Effects};
 use self::refusal_filter::RefusalFilter;
 use self::room_watch::RoomWatch;
 use crate::awaited_origins::AwaitedOrigins;
 use crate::handle::history::{EventHistory, NodeEvent};
-use crate::handle::{Command, InspectedPeer, SubmissionSeries};
+use crate::handle::{Command, InspectedPeer, NodeHandle, SubmissionSeries};
 use crate::telemetry::log_event;
 
 /// Inputs that one turn takes from the network, so that a flood does not delay local commands (guess; each
@@ -54,15 +54,15 @@ const CLOSE_LINKS_TIME: Duration = Duration::from_secs(1);
 
 /// The channels from which the driver gets its inputs.
 #[derive(Debug)]
-pub struct InputChannels {
+pub(crate) struct InputChannels {
     /// Frames and changes of links. The channel is bounded, so that sockets slow down when the core is busy.
-    pub network: mpsc::Receiver<Input>,
+    pub(crate) network: mpsc::Receiver<Input>,
     /// Requests of the local APIs.
-    pub commands: mpsc::Receiver<Command>,
+    pub(crate) commands: mpsc::Receiver<Command>,
     /// Resolves when the process is to stop.
-    pub stop: oneshot::Receiver<Stop>,
+    pub(crate) stop: oneshot::Receiver<Stop>,
     /// Cancelled when the process is to stop at once, without waiting for anything.
-    pub stop_now: CancellationToken,
+    pub(crate) stop_now: CancellationToken,
 }
 
 /// How a peer stops.
@@ -79,7 +79,7 @@ struct Submitter {
 }
 
 /// Owns the core, and the callers that wait for its replies.
-pub struct Driver {
+pub(crate) struct Driver {
     core: Peer,
     clock: Clock,
     effects: Effects,
@@ -103,20 +103,14 @@ pub struct Driver {
 
 impl Driver {
     /// Creates a driver, which does nothing until [`Driver::run`]. Needs a runtime.
-    pub fn new(
-        core: Peer,
-        clock: Clock,
-        effects: Effects,
-        history: EventHistory,
-        awaited_origins: AwaitedOrigins,
-    ) -> Self {
+    pub(crate) fn new(core: Peer, clock: Clock, effects: Effects, node: &NodeHandle) -> Self {
         effects.connect_store();
         Self {
             core,
             clock,
             effects,
-            history,
-            awaited_origins,
+            history: node.history().clone(),
+            awaited_origins: node.sync().awaited_origins().clone(),
             origins_due: Instant::now(),
             refusals: RefusalFilter::default(),
             room: RoomWatch::new(),
@@ -134,7 +128,7 @@ impl Driver {
 
     /// Runs until a stop is requested and all links are closed, but no longer than `deadline` after the stop.
     /// Returns the time of the stop.
-    pub async fn run(mut self, mut inputs: InputChannels, deadline: Duration) -> Instant {
+    pub(crate) async fn run(mut self, mut inputs: InputChannels, deadline: Duration) -> Instant {
         self.handle_outputs(self.clock.now().wall);
         let stop = loop {
             if let Some(stop) = self.handle_next(&mut inputs, Instant::now() + SLEEP_MAX).await {
@@ -265,35 +259,15 @@ impl Driver {
         self.last_token += 1;
         let token = self.last_token;
         match command {
-            Command::Submit {
-                register,
-                body,
-                idempotency_key,
-                shared_key,
-                headers,
-                holders_wanted,
-                privacy,
-                series,
-                reply: sender,
-            } => {
+            Command::Submit { mut submit, privacy, series, reply: sender } => {
                 if let Some(refused) = series.as_ref().and_then(SubmissionSeries::refusal) {
                     self.effects.metrics.count_refusal(refused);
                     drop(sender.send(Err(refused.clone())));
                     return None;
                 }
-                let is_ordered = series.is_some();
                 self.submissions.insert(token, Submitter { sender, series });
                 self.effects.signer.note_submissions(self.submissions.len());
-                let submit = Submit {
-                    token,
-                    register,
-                    body,
-                    idempotency_key,
-                    shared_key,
-                    headers,
-                    is_ordered,
-                    holders_wanted,
-                };
+                submit.token = token;
                 self.handle(match privacy {
                     Privacy::Optional => Input::Submit(submit),
                     Privacy::Required => Input::SubmitPrivate(submit),

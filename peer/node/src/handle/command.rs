@@ -6,13 +6,12 @@ use std::time::Duration;
 
 use sorcha_peer_core::Input;
 use sorcha_peer_core::erasure::SignedErasure;
-use sorcha_peer_core::event::{Accepted, Privacy, RestoreOutcome, RestoredTransaction, SubmitRefused};
+use sorcha_peer_core::event::{
+    Accepted, Privacy, RestoreOutcome, RestoredTransaction, Submit, SubmitRefused,
+};
 use sorcha_peer_core::failure_domain::FailureDomain;
-use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::participation::ParticipationChange;
 use sorcha_peer_core::register::{RegisterId, SignedDeclaration};
-use sorcha_peer_core::shared_key::SharedKey;
-use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::{PeerId, TxId};
 use sorcha_peer_core::view::DrainView;
 use tokio::sync::oneshot;
@@ -33,7 +32,6 @@ pub enum Admission {
     },
     /// See [`Input::ChangeParticipation`].
     Participation(RegisterId, ParticipationChange),
-    /// A new erasure.
     Erasure(Arc<SignedErasure>),
     /// An erasure from a backup.
     RestoredErasure(Arc<SignedErasure>),
@@ -62,17 +60,8 @@ impl Admission {
 pub enum Command {
     /// Submits a transaction. The reply comes once it is durable.
     Submit {
-        register: String,
-        /// The whole body.
-        body: Arc<Body>,
-        /// Empty: none.
-        idempotency_key: String,
-        /// The key as other serving peers get it.
-        shared_key: Option<SharedKey>,
-        headers: Headers,
-        /// How many other peers the caller will wait for to hold the transaction.
-        holders_wanted: u32,
-        /// Whether the register must be private.
+        /// The driver sets its token.
+        submit: Submit,
         privacy: Privacy,
         series: Option<SubmissionSeries>,
         reply: oneshot::Sender<Result<Accepted, SubmitRefused>>,
@@ -80,25 +69,9 @@ pub enum Command {
     /// Reads the peer's state.
     Inspect(Inspection),
     /// Counts the other peers that hold a transaction durably, as soon as `wanted` do or after `wait`.
-    AwaitHolders {
-        id: TxId,
-        /// Number of holders to wait for.
-        wanted: u32,
-        /// Longest wait.
-        wait: Duration,
-        /// Gets the number of holders.
-        reply: oneshot::Sender<u32>,
-    },
-    /// Waits for a holder outside this peer's failure domain.
-    AwaitHolderOutside {
-        id: TxId,
-        /// The kind of domain.
-        domain: FailureDomain,
-        /// Longest wait.
-        wait: Duration,
-        /// Gets 1, or 0 if the wait has ended first.
-        reply: oneshot::Sender<u32>,
-    },
+    AwaitHolders { id: TxId, wanted: u32, wait: Duration, reply: oneshot::Sender<u32> },
+    /// Replies 1 as soon as there is a holder outside this peer's failure domain, or 0 after `wait`.
+    AwaitHolderOutside { id: TxId, domain: FailureDomain, wait: Duration, reply: oneshot::Sender<u32> },
     /// Measures a round trip to a peer; `None`: there is no link, or it ended meanwhile.
     Ping(PeerId, oneshot::Sender<Option<Duration>>),
     /// Passes an input to the core. The reply comes once the core has handled it.
@@ -114,7 +87,6 @@ pub enum Command {
         leaving: Vec<PeerId>,
         /// Leaves the network at the end: the other peers forget this one.
         leave: bool,
-        /// Gets the progress.
         reply: oneshot::Sender<DrainView>,
     },
     /// Leaves the network for good: the other peers forget this one, and the process ends. The reply comes

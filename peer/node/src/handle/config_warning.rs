@@ -3,7 +3,6 @@
 /// A mistake in the configuration, or in a file that belongs to it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigWarning {
-    /// What is wrong, for people.
     pub text: String,
     /// The text may name a private register, even one that this peer does not hold.
     pub is_private: bool,

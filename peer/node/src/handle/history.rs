@@ -24,7 +24,6 @@ const DEPARTURES_MAX: usize = 256;
 #[derive(Debug, Clone)]
 pub struct NodeEvent {
     pub at: WallTime,
-    /// The event of the core.
     pub event: Event,
 }
 

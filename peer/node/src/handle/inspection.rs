@@ -13,7 +13,6 @@ use tokio::sync::oneshot;
 /// What an inspection can read.
 #[derive(Clone, Copy)]
 pub struct InspectedPeer<'a> {
-    /// The state of the core.
     pub view: Views<'a>,
     /// The time by the core's clock.
     pub now: Now,

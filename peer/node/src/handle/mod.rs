@@ -72,9 +72,7 @@ use crate::bans::BanFile;
 const DATE_ATTEMPTS: u32 = 50;
 const DATE_INTERVAL: Duration = Duration::from_millis(100);
 
-/// What a [`NodeHandle`] is created from.
 pub(crate) struct HandleSetup {
-    /// The driver's queue.
     pub(crate) commands: mpsc::Sender<Command>,
     /// The history broadcasts the peer's events on this channel.
     pub(crate) events: broadcast::Sender<Arc<NodeEvent>>,

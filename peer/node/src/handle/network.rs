@@ -21,7 +21,6 @@ use crate::bans::BanFile;
 /// Another peer, with the traffic that the transport has counted for it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerWithTraffic {
-    /// The core's view of it.
     pub peer: PeerView,
     /// Bytes sent and received on the link to it, if there is one.
     pub traffic: Traffic,
@@ -48,6 +47,11 @@ impl NetworkHandle {
     }
 
     /// All other peers, by id.
+    pub async fn peer_views(&self) -> Result<Vec<PeerView>, Stopped> {
+        self.queue.inspect(|own| own.view.peers(own.now)).await
+    }
+
+    /// As [`Self::peer_views`], with the traffic of their links.
     pub async fn peers(&self) -> Result<Vec<PeerWithTraffic>, Stopped> {
         self.queue
             .inspect(|own| {
@@ -83,7 +87,6 @@ impl NetworkHandle {
         self.members.load_full()
     }
 
-    /// Replaces what [`Self::members`] returns.
     pub(crate) fn set_members(&self, members: MembersResponse) {
         self.members.store(Arc::new(members));
     }
@@ -98,7 +101,6 @@ impl NetworkHandle {
         self.removed_issuers.load_full()
     }
 
-    /// Replaces what [`Self::removed_issuers`] returns.
     pub(crate) fn set_removed_issuers(&self, names: Vec<String>) {
         self.removed_issuers.store(Arc::new(names));
     }

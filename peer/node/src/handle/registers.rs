@@ -11,7 +11,6 @@ use sorcha_peer_core::register::{RegisterId, SignedDeclaration};
 use sorcha_peer_core::types::PeerId;
 use sorcha_peer_core::view::RegisterView;
 use sorcha_peer_core::{Input, label};
-use sorcha_peer_identity::tls::TlsState;
 
 use super::command::{Admission, Command};
 use super::command_queue::{CommandQueue, Stopped};
@@ -53,8 +52,7 @@ impl RegisterHandle {
         let Some(domain) = label::domain_of(label).filter(|_| !self.is_listed_as_open(label)) else {
             return false;
         };
-        let is_trusted = |tls: &Arc<TlsState>| tls.current().trust_domains().contains(&domain);
-        domain == self.own_domain || self.settings.tls.as_ref().is_some_and(is_trusted)
+        domain == self.own_domain || self.settings.tls.current().trust_domains().contains(&domain)
     }
 
     /// Whether a pattern with `*` begins with a trusted domain, and so stands for private registers.

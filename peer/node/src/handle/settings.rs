@@ -20,9 +20,7 @@ pub struct Identity {
     /// Last part of the URI.
     pub name: String,
     pub network: String,
-    /// Site, for people.
     pub site: String,
-    /// Zone, for people.
     pub zone: String,
     /// Number of this run: higher than that of any earlier run.
     pub incarnation: u64,
@@ -45,13 +43,11 @@ pub struct SubmitSettings {
 }
 
 /// Settings for registers.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 pub struct RegisterSettings {
-    /// The section `registers` of the configuration.
     pub configured: RegistersSection,
     /// The open registers that this peer has used, or that its administrator has created.
     pub own_labels: Arc<OwnLabels>,
-    /// Signs declarations, and says which trust domains are trusted. Without it the peer cannot change
-    /// registers.
-    pub tls: Option<Arc<TlsState>>,
+    /// Signs declarations, and says which trust domains are trusted.
+    pub tls: Arc<TlsState>,
 }

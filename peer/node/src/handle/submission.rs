@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use sorcha_peer_core::event::{Accepted, Privacy, SubmitRefused};
+use sorcha_peer_core::event::{Accepted, Privacy, Submit, SubmitRefused};
 use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::bounds::PUSH_BODY_BYTES_MAX;
@@ -47,17 +47,18 @@ impl NewSubmission {
             SubmissionKey::Local(key) => (key, None),
             SubmissionKey::Shared(key) => (key.stored_key(), Some(key)),
         };
-        Ok(Command::Submit {
+        let is_ordered = series.is_some();
+        let submit = Submit {
+            token: 0,
             register,
             body,
             idempotency_key,
             shared_key,
             headers,
+            is_ordered,
             holders_wanted,
-            privacy,
-            series,
-            reply,
-        })
+        };
+        Ok(Command::Submit { submit, privacy, series, reply })
     }
 }
 

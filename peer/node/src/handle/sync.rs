@@ -67,7 +67,6 @@ impl SyncHandle {
         self.missed.load_full()
     }
 
-    /// Replaces what [`Self::missed`] returns.
     pub(crate) fn set_missed(&self, missed: MissedNumbers) {
         self.missed.store(Arc::new(missed));
     }

@@ -28,16 +28,12 @@ use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 
-use super::exchange::{RosterExchange, client, update_proof};
+use super::exchange::{RosterExchange, announced, client, update_proof};
 use super::files::{MemberFiles, MembersError};
-use super::format::announced;
 use super::newcomer::wait_for_issuer;
 
 /// One call: the remote peer may ask others before it answers.
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long a new member waits for a call of its issuer: a round of calls to addresses that do not answer,
-/// and another one.
-const ISSUER_CALL_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// The certificate that a called peer has shown.
 struct RemoteCertificate {
@@ -53,7 +49,6 @@ async fn call<T>(
 ) -> Result<T, (Code, String)> {
     let failed = |error: String| (Code::Unavailable, format!("{address}: {error}"));
     let calling = async {
-        let proxy = proxy.filter(|proxy| proxy.is_for(address));
         let (tcp, remote) = connect(proxy, address).await.map_err(failed)?;
         let config = client_config(CertificateVerifier::accept_any(), None, &[HTTP2]);
         let config = Arc::new(config.map_err(|error| failed(error.to_string()))?);
@@ -81,7 +76,6 @@ async fn call<T>(
 pub enum UpdateError {
     /// The remote peer says that this peer is no member.
     Refused(String),
-    /// The call failed for another reason.
     Failed(String),
 }
 
@@ -172,35 +166,34 @@ pub async fn join(
 ) -> Result<Roster, JoinNetworkError> {
     // The key is stored first: an invitation is valid for one key.
     let key = files.public_key()?;
-    let mut calling = pin!(ask_to_join(invitation, &key, proxy));
     let roster = if invitation.issuer_calls {
-        let mut waiting = pin!(timeout(ISSUER_CALL_TIMEOUT, wait_for_issuer(invitation, &key, listen)));
-        let (errors, waited) = match select(&mut calling, &mut waiting).await {
-            Either::Left((Err(JoinNetworkError::Unreachable(errors)), _)) => (errors, waiting.await),
-            Either::Left((called, _)) => (String::new(), Ok(Ok(called?))),
-            Either::Right((Ok(Ok(roster)), _)) => (String::new(), Ok(Ok(roster))),
-            Either::Right((waited, _)) => match calling.await {
-                Err(JoinNetworkError::Unreachable(errors)) => (errors, waited),
-                called => (String::new(), Ok(Ok(called?))),
-            },
-        };
-        let port = listen.port();
-        let seconds = ISSUER_CALL_TIMEOUT.as_secs();
-        let late = |_| {
-            Err(format!(
-                "no peer connected to port {port} within {seconds} s: if this machine has a new address, run `sorcha-peer \
-                 connect` with that address on the machine that printed the invitation"
-            ))
-        };
-        waited
-            .unwrap_or_else(late)
-            .map_err(|why| JoinNetworkError::Unreachable(format!("{errors}; {why}")))?
+        ask_or_wait(invitation, &key, proxy, listen).await?
     } else {
-        calling.await?
+        ask_to_join(invitation, &key, proxy).await?
     };
     files.create_roster(&roster)?;
     files.write_tls(&roster, Timestamp::now())?;
     Ok(roster)
+}
+
+/// Calls the addresses of an invitation, and meanwhile waits for a call of its issuer. The network is
+/// unreachable only if both fail.
+async fn ask_or_wait(
+    invitation: &Invitation,
+    key: &PublicKey,
+    proxy: Option<&Proxy>,
+    listen: SocketAddr,
+) -> Result<Roster, JoinNetworkError> {
+    let mut calling = pin!(ask_to_join(invitation, key, proxy));
+    let mut waiting = pin!(wait_for_issuer(invitation, key, listen));
+    let (called, waited) = match select(&mut calling, &mut waiting).await {
+        Either::Left((called @ Err(JoinNetworkError::Unreachable(_)), _)) => (called, waiting.await),
+        Either::Left((called, _)) => return called,
+        Either::Right((Ok(roster), _)) => return Ok(roster),
+        Either::Right((waited, _)) => (calling.await, waited),
+    };
+    let Err(JoinNetworkError::Unreachable(errors)) = called else { return called };
+    waited.map_err(|why| JoinNetworkError::Unreachable(format!("{errors}; {why}")))
 }
 
 /// Calls all addresses of an invitation. The peer that answers first counts.

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use axum::middleware::map_response;
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt as _};
 use jiff::Timestamp;
@@ -24,19 +25,23 @@ use sorcha_roster::{IssueError, Roster};
 use tokio::sync::{broadcast, mpsc};
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::metadata::MetadataValue;
 use tonic::server::NamedService as _;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::backup::RosterBackup;
 use super::files::{MembersError, WRITE_RETRY_DELAY};
-use super::format::{announce, announced, answer};
 use super::shared_roster::SharedRoster;
 use crate::presence::AnnouncedLinks;
 
 /// How a peer ends its refusal of a machine that was replaced. The protocol has no code for that refusal, so
 /// these words must stay.
 pub(super) const REPLACED_NOTICE: &str = ", so this one must join with a new invitation";
+/// Metadata of each request and response. Without it, a peer of 0.4.0 leaves out a part of its roster
+/// (roster.proto).
+const FORMAT_KEY: &str = "sorcha-roster-format";
+const FORMAT: &str = "2";
 /// Longest message: the longest file of a roster, and some more.
 pub(super) const MESSAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// Messages that wait for a slow remote peer.
@@ -55,6 +60,13 @@ const UPDATE_REQUEST: &[u8] = b"UpdateRequest\0";
 /// shown.
 pub(super) fn update_proof(shown: &[u8; 32]) -> Vec<u8> {
     [UPDATE_REQUEST, shown].concat()
+}
+
+/// A request that announces the format of the roster.
+pub(super) fn announced<T>(message: T) -> Request<T> {
+    let mut request = Request::new(message);
+    request.metadata_mut().insert(FORMAT_KEY, MetadataValue::from_static(FORMAT));
+    request
 }
 
 /// Calls the service of another peer.
@@ -93,7 +105,9 @@ impl RosterExchange {
         let service = MembersServer::new(self)
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
-        Router::new().route_service(&format!("/{}/{{*method}}", MembersServer::<Self>::NAME), service)
+        let announce = async |response: axum::response::Response| ([(FORMAT_KEY, FORMAT)], response);
+        let path = format!("/{}/{{*method}}", MembersServer::<Self>::NAME);
+        Router::new().route_service(&path, service).route_layer(map_response(announce))
     }
 
     /// Shares the roster over a link that this side has dialled, until it ends.
@@ -255,17 +269,12 @@ impl Members for RosterExchange {
             let member = name_of(&remote.peer.uri);
             exchange.share_with(member, remote.public_key(), request.into_inner(), outgoing).await;
         });
-        Ok(answer(ReceiverStream::new(messages).map(Ok).boxed()))
+        Ok(Response::new(ReceiverStream::new(messages).map(Ok).boxed()))
     }
 
     async fn update(&self, request: Request<v1::UpdateRequest>) -> Result<Response<v1::Roster>, Status> {
-        match self.answer_update(request.into_inner()).await {
-            Ok(roster) => Ok(answer(roster.to_message())),
-            Err(mut status) => {
-                announce(status.metadata_mut());
-                Err(status)
-            }
-        }
+        let roster = self.answer_update(request.into_inner()).await?;
+        Ok(Response::new(roster.to_message()))
     }
 
     async fn join(&self, request: Request<v1::JoinRequest>) -> Result<Response<v1::Roster>, Status> {
@@ -278,7 +287,7 @@ impl Members for RosterExchange {
         loop {
             let current = Arc::clone(&roster.borrow_and_update());
             if key.as_ref().is_some_and(|key| current.member_with_key(key).is_some()) {
-                return Ok(answer(current.to_message()));
+                return Ok(Response::new(current.to_message()));
             }
             if !is_admitted {
                 // Repeated in each iteration, for peers that have linked meanwhile. Fails if no peer is

@@ -53,23 +53,19 @@ pub struct MemberFiles {
     pub(super) directory: PathBuf,
     tls: PathBuf,
     admin_log: AdminLog,
-    /// The member.
     pub uri: SpiffeId,
 }
 
 /// Why the membership was not read or changed.
 #[derive(Debug, thiserror::Error)]
 pub enum MembersError {
-    /// The system refused.
     #[error(transparent)]
     File(#[from] FileError),
-    /// The lock of the files.
     #[error("{} cannot be locked: {source}", path.display())]
     Lock { path: PathBuf, source: std::io::Error },
     /// The member's key is damaged.
     #[error("the member's key: {0}")]
     Key(#[from] KeyError),
-    /// A roster is invalid.
     #[error(transparent)]
     Roster(#[from] RosterError),
     /// The issuer has changed nothing.

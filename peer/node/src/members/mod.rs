@@ -9,7 +9,6 @@ mod caller;
 mod certificate_fault;
 mod exchange;
 mod files;
-mod format;
 mod member_list;
 mod newcomer;
 mod roster_changes;

@@ -24,7 +24,7 @@ use sorcha_roster::{Invitation, Roster};
 use sorcha_tls::{CertificateVerifier, HTTP2, server_config};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep_until, timeout};
 use tokio_rustls::TlsAcceptor;
 use tonic::codegen::Service as _;
 use tonic::{Request, Response, Status};
@@ -35,6 +35,9 @@ use super::exchange::MESSAGE_BYTES_MAX;
 const CONNECTIONS_MAX: usize = 32;
 /// How long a connection may last: two calls, and an admission between them.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long a new member waits for a call of its issuer: a round of calls to addresses that do not answer,
+/// and another one.
+const ISSUER_CALL_TIMEOUT: Duration = Duration::from_secs(45);
 
 struct NewcomerService {
     invitation: Invitation,
@@ -83,7 +86,8 @@ async fn serve(tcp: TcpStream, acceptor: &TlsAcceptor, server: &NewcomerServer<N
     let _ = http2::Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(tls), service).await;
 }
 
-/// Listens until the issuer has admitted the machine with this key. The error says why it cannot listen.
+/// Listens until the issuer has admitted the machine with this key. The error says why it cannot listen, or
+/// that no call has come in time.
 pub(super) async fn wait_for_issuer(
     invitation: &Invitation,
     key: &PublicKey,
@@ -104,6 +108,7 @@ pub(super) async fn wait_for_issuer(
     let service = NewcomerService { invitation: invitation.clone(), key: key.clone(), admitted };
     let server = NewcomerServer::new(service).max_decoding_message_size(MESSAGE_BYTES_MAX);
     let mut connections = FuturesUnordered::new();
+    let deadline = Instant::now() + ISSUER_CALL_TIMEOUT;
     loop {
         tokio::select! {
             Some(roster) = rosters.recv() => return Ok(roster),
@@ -112,6 +117,13 @@ pub(super) async fn wait_for_issuer(
                 connections.push(timeout(CONNECTION_TIMEOUT, serve(tcp, &acceptor, &server)));
             }
             Some(_) = connections.next() => {}
+            () = sleep_until(deadline) => break,
         }
     }
+    let port = listen.port();
+    let seconds = ISSUER_CALL_TIMEOUT.as_secs();
+    Err(format!(
+        "no peer connected to port {port} within {seconds} s: if this machine has a new address, run `sorcha-peer \
+         connect` with that address on the machine that printed the invitation"
+    ))
 }

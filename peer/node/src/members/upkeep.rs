@@ -51,11 +51,8 @@ const ADDRESSES_MAX: usize = 64;
 /// The parts of the peer that [`maintain_membership`] uses.
 #[derive(Debug)]
 pub struct MembershipContext {
-    /// The certificates.
     pub tls: Arc<TlsState>,
-    /// The links.
     pub transport: Transport,
-    /// The peers that are known.
     pub node: NodeHandle,
     /// Decides which of the known peers are connected.
     pub reports: Arc<Reports>,
@@ -65,7 +62,6 @@ pub struct MembershipContext {
     pub bootstrap: Vec<String>,
     /// Has the fallback addresses.
     pub address_book: AddressBook,
-    /// For calls.
     pub proxy: Option<Proxy>,
 }
 
@@ -132,11 +128,10 @@ async fn watch_addresses(
         // The other members dial a peer without bootstrap addresses, and that peer is online even when it is
         // alone.
         if !all.is_empty() {
-            let peers = context.node.network().peers().await.unwrap_or_default();
+            let peers = context.node.network().peer_views().await.unwrap_or_default();
             let roster = exchange.roster.current();
             let is_member = |name: &str| roster.member(name).is_some_and(|member| member.key.is_some());
-            let needed =
-                context.address_book.refresh_fallback(peers.iter().map(|known| &known.peer), &all, is_member);
+            let needed = context.address_book.refresh_fallback(&peers, &all, is_member);
             all.extend(needed);
         }
         if *bootstrap.borrow() != all {
@@ -237,11 +232,11 @@ async fn call_unlinked_peers(
             () = wait_for_next_call(wait, is_certified) => {}
         }
         let roster = Arc::clone(&changes.borrow());
-        let peers = context.node.network().peers().await.unwrap_or_default();
-        let is_linked = peers.iter().any(|known| known.peer.link.is_some());
+        let peers = context.node.network().peer_views().await.unwrap_or_default();
+        let is_linked = peers.iter().any(|peer| peer.link.is_some());
         let is_cut_off = !is_linked || !is_certified();
-        let unlinked = peers.iter().filter(|known| known.peer.link.is_none() && known.peer.is_dialable());
-        let unlinked = unlinked.filter_map(|known| known.peer.addresses.first());
+        let unlinked = peers.iter().filter(|peer| peer.link.is_none() && peer.is_dialable());
+        let unlinked = unlinked.filter_map(|peer| peer.addresses.first());
         let mut addresses: BTreeSet<String> = unlinked.map(ToString::to_string).collect();
         if is_cut_off {
             addresses.extend(bootstrap.borrow().iter().cloned());
@@ -311,12 +306,12 @@ async fn call_new_members(
         if open.is_empty() {
             continue;
         }
-        let peers = context.node.network().peers().await.unwrap_or_default();
-        let invited = peers.iter().filter(|known| open.iter().any(|it| it.uri.as_str() == known.peer.uri));
+        let peers = context.node.network().peer_views().await.unwrap_or_default();
+        let invited = peers.iter().filter(|peer| open.iter().any(|it| it.uri.as_str() == peer.uri));
         let mut addresses: BTreeSet<String> =
-            invited.flat_map(|known| &known.peer.addresses).map(ToString::to_string).collect();
+            invited.flat_map(|peer| &peer.addresses).map(ToString::to_string).collect();
         addresses.extend(bootstrap.borrow().iter().cloned());
-        for link in peers.iter().filter_map(|known| known.peer.link.as_ref()) {
+        for link in peers.iter().filter_map(|peer| peer.link.as_ref()) {
             addresses.remove(link.address.as_str());
         }
         let ids: Vec<InvitationId> = open.iter().map(|invitation| invitation.id).collect();

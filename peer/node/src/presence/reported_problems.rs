@@ -1,23 +1,28 @@
-//! Fills in the problems of a report for another peer, and sanitizes the reports that other peers send.
+//! Decides what a report tells a remote peer about this peer's problems, and makes received reports safe to
+//! show.
 //!
-//! A `v1::Report` describes problems in two forms. The field `problem` is a single message about the
-//! reporting peer. The *list* is the field `problems`, together with `mutes` and `health`. An empty `health`
-//! means that the list is unknown, and not that the peer has no problems.
+//! A `v1::Report` carries problems twice:
 //!
-//! A peer of the same trust domain gets both forms. A partner's peer gets only the single message.
+//! | part | fields | content | sent to |
+//! |---|---|---|---|
+//! | headline | `problem` | the message of one problem of the reporting peer itself | all peers |
+//! | problem list | `problems`, `mutes`, `health` | all problems that the reporting peer sees | peers of the same trust domain |
+//!
+//! For example, if berlin's clock is wrong and berlin sees that paris is away, berlin's list has both
+//! problems, and its headline is about the clock.
 
 use prost::Message as _;
 use sorcha_peer_net::transport::printable;
 use sorcha_problems::{Code, Problem, accept_reported, health, public_forms};
 use sorcha_proto::v1;
 
-/// The most problems in one report, and their greatest encoded size, which is a quarter of a frame. The least
-/// urgent problems are left out. `PROBLEMS_MAX` also limits the mutes of a received report.
+/// The most problems in a report; the least urgent are left out. Also limits the mutes of a received report.
 const PROBLEMS_MAX: usize = 32;
+/// The greatest encoded size of all problems in a report: a quarter of a frame.
 const PROBLEM_BYTES_MAX: usize = 16 * 1024;
 
-/// The problems whose message a partner may see, because they explain why the reporting peer does not
-/// exchange transactions.
+/// The only problems that can be the headline for a partner. They explain why the reporting peer exchanges no
+/// transactions.
 const SHOWN_TO_PARTNERS: [Code; 5] = [
     Code::StoreRefuses,
     Code::DuplicateIdentity,
@@ -26,50 +31,54 @@ const SHOWN_TO_PARTNERS: [Code; 5] = [
     Code::CertificateEnds,
 ];
 
-/// Builds a report of this peer's `problems` for a peer of the same trust domain. `name` is this peer's name.
-/// Only `problem`, `problems` and `health` are set; the caller fills in the other fields.
-pub(super) fn report_problems(problems: &[Problem], name: &str) -> v1::Report {
+/// A report with the headline, `problems` and `health` of this peer. The caller fills in the other fields.
+pub(super) fn report_problems(problems: &[Problem], own_name: &str) -> v1::Report {
     // Hides the details of private problems, and sorts the most urgent problem first.
-    let public = public_forms(problems, name);
-    // The list also has problems with other subjects, such as a peer that is away. The single message is that
-    // of the most urgent unmuted problem whose subject is this peer.
-    let own = public.iter().find(|problem| problem.subject == name && !problem.is_muted());
-    let problem = own.map_or_default(|problem| printable(&problem.message));
-    let mut bytes = 0;
-    let fitting = public.into_iter().take(PROBLEMS_MAX).map(v1::Problem::from).take_while(|problem| {
-        bytes += problem.encoded_len();
-        bytes <= PROBLEM_BYTES_MAX
-    });
+    let public = public_forms(problems, own_name);
+    let headline = public.iter().find(|problem| problem.subject == own_name && !problem.is_muted());
     v1::Report {
-        problem,
-        problems: fitting.collect(),
+        problem: headline.map_or_default(|problem| printable(&problem.message)),
+        problems: take_fitting(public),
         health: health(problems).to_owned(),
         ..v1::Report::default()
     }
 }
 
-/// Removes the list from a report, and keeps the single message. The receiver treats the list as unknown.
-pub(super) fn remove_list(report: v1::Report) -> v1::Report {
+/// The first problems, as many as fit into a report.
+fn take_fitting(problems: Vec<Problem>) -> Vec<v1::Problem> {
+    let mut bytes = 0;
+    let fits = |problem: &v1::Problem| {
+        bytes += problem.encoded_len();
+        bytes <= PROBLEM_BYTES_MAX
+    };
+    problems.into_iter().take(PROBLEMS_MAX).map(v1::Problem::from).take_while(fits).collect()
+}
+
+/// Tells a report without a list from a report whose list is empty: only the second has a `health`.
+pub(super) fn has_problem_list(report: &v1::Report) -> bool {
+    !report.health.is_empty()
+}
+
+/// Keeps the headline.
+pub(super) fn remove_problem_list(report: v1::Report) -> v1::Report {
     v1::Report { problems: Vec::new(), mutes: Vec::new(), health: String::new(), ..report }
 }
 
-/// Reduces a report to what a partner's peer may see: neither the list nor the spare paths. The report may be
-/// this peer's own, or one that it forwards.
-///
-/// The single message becomes that of the first problem in the list that is about the reporting peer and has
-/// a code in `SHOWN_TO_PARTNERS`. If there is no such problem, the message becomes empty. A report without a
-/// list keeps its message.
+/// Reduces a report, this peer's own or a forwarded one, to what a partner's peer may see.
 pub(super) fn restrict_to_partner(mut report: v1::Report) -> v1::Report {
-    if !report.health.is_empty() {
-        let is_shown = |problem: &&v1::Problem| {
-            // `seen_by` names the reporting peer.
-            let is_about_reporter = problem.seen_by.contains(&problem.subject);
-            is_about_reporter && SHOWN_TO_PARTNERS.iter().any(|code| problem.code == code.as_str())
-        };
-        report.problem = report.problems.iter().find(is_shown).map_or_default(|it| it.message.clone());
+    // Without a list there is no other headline to choose from.
+    if has_problem_list(&report) {
+        let headline = report.problems.iter().find(|problem| is_shown_to_partners(problem));
+        report.problem = headline.map_or_default(|problem| problem.message.clone());
     }
     report.spare_paths = None;
-    remove_list(report)
+    remove_problem_list(report)
+}
+
+fn is_shown_to_partners(problem: &v1::Problem) -> bool {
+    // In a report, `seen_by` has the name of the reporting peer.
+    let is_about_reporter = problem.seen_by.contains(&problem.subject);
+    is_about_reporter && SHOWN_TO_PARTNERS.iter().any(|code| problem.code == code.as_str())
 }
 
 /// Makes a report from the remote peer `name` safe to show to an administrator. Limits the length of the list

@@ -16,7 +16,6 @@ use sorcha_peer_core::presence::{PresenceRules, name_of};
 use sorcha_peer_core::types::PeerId;
 use sorcha_peer_core::view::isolation::SparePaths;
 use sorcha_peer_core::view::{PeerView, State, StatusView};
-use sorcha_peer_identity::tls::TlsState;
 use sorcha_peer_net::transport::{ReportRequest, Transport};
 use sorcha_peer_system::clock::wall_now;
 use sorcha_proto::v1;
@@ -25,7 +24,9 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::BroadcastStream;
 
-use super::reported_problems::{remove_list, report_problems, restrict_to_partner, sanitize};
+use super::reported_problems::{
+    has_problem_list, remove_problem_list, report_problems, restrict_to_partner, sanitize,
+};
 use crate::handle::{NodeHandle, Stopped};
 use crate::telemetry::readiness::Readiness;
 
@@ -49,7 +50,6 @@ pub struct Reports {
     readiness: Readiness,
     admin_address: String,
     heartbeat: Duration,
-    tls: Option<Arc<TlsState>>,
     /// The cached round for `collect(false)` and for `collect(true)`.
     rounds: [Mutex<Option<Arc<Round>>>; 2],
 }
@@ -73,20 +73,13 @@ impl Reports {
         admin_address: String,
         heartbeat: Duration,
     ) -> Self {
-        Self { node, transport, readiness, admin_address, heartbeat, tls: None, rounds: Default::default() }
-    }
-
-    /// Makes reports name the trusted roots, which a partner's operator waits for before it replaces its own.
-    #[must_use]
-    pub fn with_roots(self, tls: Arc<TlsState>) -> Self {
-        Self { tls: Some(tls), ..self }
+        Self { node, transport, readiness, admin_address, heartbeat, rounds: Default::default() }
     }
 
     /// The known peers, and the rules that decide which of them are connected.
     pub async fn peers(&self) -> Result<(Vec<PeerView>, PresenceRules), Stopped> {
         let status = self.node.status().await?;
-        let peers = self.node.network().peers().await?.into_iter().map(|known| known.peer).collect();
-        Ok((peers, self.rules(&status)))
+        Ok((self.node.network().peer_views().await?, self.rules(&status)))
     }
 
     fn rules(&self, status: &StatusView) -> PresenceRules {
@@ -110,11 +103,11 @@ impl Reports {
         for (uri, reports) in answers.into_iter().flatten() {
             // A list has commands that an administrator may run, so a partner's peer cannot supply one.
             let is_partner = self.is_partner(&uri);
-            let accept = |report: v1::Report| if is_partner { remove_list(report) } else { report };
+            let accept = |report: v1::Report| if is_partner { remove_problem_list(report) } else { report };
             others.extend(reports.own.map(|report| (uri, accept(report))));
             for (uri, report) in reports.linked {
                 let kept: &mut v1::Report = forwarded.entry(uri).or_default();
-                if kept.health.is_empty() {
+                if !has_problem_list(kept) {
                     *kept = accept(report);
                 }
             }
@@ -139,8 +132,7 @@ impl Reports {
             SparePaths::of(PeerId::of_uri(&self.node.identity().uri), peers);
         let store = self.node.store().stats();
         let problems = self.node.problems().latest();
-        let credentials = self.tls.as_ref().map(|tls| tls.current());
-        let roots = credentials.iter().flat_map(|it| it.bundle.roots());
+        let credentials = self.node.registers().settings().tls.current();
         v1::Report {
             transactions: store.open_transactions,
             floor_unix_ms: store.floor.as_unix_ms(),
@@ -153,7 +145,8 @@ impl Reports {
             spare_paths: Some(v1::SparePaths { has_punched_link, neighbours }),
             mutes: self.node.problems().shared_mutes(),
             admin_address: self.admin_address.clone(),
-            root_digests: roots.map(|root| root.sha256().to_vec().into()).collect(),
+            // A partner's operator waits for these before it replaces its own root.
+            root_digests: credentials.bundle.roots().map(|root| root.sha256().to_vec().into()).collect(),
             ..problems.map_or_default(|list| report_problems(&list, &self.node.identity().name))
         }
     }
@@ -174,8 +167,7 @@ impl Reports {
 
     async fn answer(&self, (link, request): ReportRequest) -> Result<(), Stopped> {
         // The core lists only links whose Hello it has accepted.
-        let peers: Vec<PeerView> =
-            self.node.network().peers().await?.into_iter().map(|known| known.peer).collect();
+        let peers = self.node.network().peer_views().await?;
         let asker = peers.iter().find(|peer| peer.link.as_ref().is_some_and(|it| it.link == link));
         let Some(asker) = asker else { return Ok(()) };
         let is_partner = self.is_partner(&asker.uri);
@@ -210,7 +202,7 @@ impl Reports {
 /// left, so that one long list does not displace other peers.
 fn add_linked(answer: &mut v1::Reports, linked: Vec<(String, v1::Report)>) {
     let short: Vec<_> =
-        linked.iter().map(|(uri, report)| (uri.clone(), remove_list(report.clone()))).collect();
+        linked.iter().map(|(uri, report)| (uri.clone(), remove_problem_list(report.clone()))).collect();
     for (uri, report) in short.into_iter().chain(linked) {
         if answer.encoded_len() + uri.len() + report.encoded_len() <= ANSWER_BYTES_MAX {
             answer.linked.insert(uri, report);

@@ -4,9 +4,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use sorcha_peer_core::event::StoreFault;
 use sorcha_peer_core::types::PeerId;
 use sorcha_registers::{Declaration, Edit, EditError, PeerPattern, Role, Roles, trust_domain_of};
 use sorcha_text::excerpt;
+use tokio::task::JoinError;
 
 use crate::handle::Stopped;
 
@@ -28,9 +30,7 @@ pub enum RegisterChange {
     Add {
         /// Patterns are resolved against the known peers.
         peers: Vec<String>,
-        /// They also become writers.
         is_writer: bool,
-        /// They also become owners.
         is_owner: bool,
     },
     /// Takes a role from members.
@@ -50,19 +50,15 @@ pub enum RegisterChange {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub enum RegisterError {
-    /// The change is wrong.
     Invalid(String),
     /// This peer knows no register of that name.
     NotFound(String),
     /// This peer already knows a register of that name.
     Exists(String),
-    /// This peer may not make the change.
     NotAllowed(String),
-    /// This peer cannot make the change yet.
     NotReady(String),
     /// The declaration could not be signed or stored.
     Failed(String),
-    /// The peer is shutting down.
     #[error("the peer is shutting down")]
     Stopped,
 }
@@ -70,6 +66,18 @@ pub enum RegisterError {
 impl From<Stopped> for RegisterError {
     fn from(Stopped: Stopped) -> Self {
         Self::Stopped
+    }
+}
+
+impl From<JoinError> for RegisterError {
+    fn from(_: JoinError) -> Self {
+        Self::Stopped
+    }
+}
+
+impl From<StoreFault> for RegisterError {
+    fn from(fault: StoreFault) -> Self {
+        Self::Failed(fault.to_string())
     }
 }
 

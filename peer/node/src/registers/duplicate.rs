@@ -78,6 +78,5 @@ pub async fn replace_unused_duplicate(
 }
 
 fn is_empty(node: &NodeHandle, view: &RegisterView) -> Result<bool, RegisterError> {
-    let counts = node.store().count_private(&[view.id]);
-    Ok(counts.map_err(|fault| RegisterError::Failed(fault.to_string()))? == [0])
+    Ok(node.store().count_private(&[view.id])? == [0])
 }

@@ -78,7 +78,7 @@ impl<'a> RegisterEditor<'a> {
             let force = matches!(change, RegisterChange::Remove { force: true, .. });
             self.lock(&name).await?.finish_removals(&removed_writers, force).await?;
         }
-        self.node.registers().find(name.clone()).await?.ok_or_else(|| not_found(&name))
+        read_view(self.node, &name).await
     }
 
     /// Checks a change without making it. Returns the present declaration, and the one that would follow.
@@ -93,7 +93,7 @@ impl<'a> RegisterEditor<'a> {
         Ok((now, next))
     }
 
-    fn parse_name(self, name: &str) -> Result<String, RegisterError> {
+    pub(super) fn parse_name(self, name: &str) -> Result<String, RegisterError> {
         full_name(name, trust_domain_of(&self.node.identity().uri))
             .map_err(|error| RegisterError::Invalid(error.to_string()))
     }
@@ -107,7 +107,7 @@ impl<'a> RegisterEditor<'a> {
     ) -> Result<RegisterView, RegisterError> {
         let began = Instant::now();
         loop {
-            let view = self.node.registers().find(name.to_owned()).await?.ok_or_else(|| not_found(name))?;
+            let view = read_view(self.node, name).await?;
             if has_answers(&view) || began.elapsed() >= LINKED_MEMBERS_TIMEOUT {
                 return Ok(view);
             }
@@ -118,17 +118,13 @@ impl<'a> RegisterEditor<'a> {
     /// Waits for other changes of the register with this full name, and reads it.
     pub(super) async fn lock(self, name: &'a str) -> Result<LockedRegister<'a>, RegisterError> {
         let node = self.node;
-        let tls = node.registers().settings().tls.as_ref();
-        let tls = tls.ok_or_else(|| {
-            RegisterError::Failed("this peer has no key for signing register changes".to_owned())
-        })?;
         let guard = node.registers().lock(name).await;
         let view = node.registers().find(name.to_owned()).await?;
-        Ok(LockedRegister { node, name, credentials: tls.current(), view, guard })
+        let credentials = node.registers().settings().tls.current();
+        Ok(LockedRegister { node, name, credentials, view, guard })
     }
 }
 
-/// A register that is locked for one change.
 pub(super) struct LockedRegister<'a> {
     node: &'a NodeHandle,
     name: &'a str,
@@ -156,10 +152,7 @@ impl LockedRegister<'_> {
         };
         let mut edit = Edit::of(&now);
         edit.members.retain(|peer, _| !is_replaced(peer));
-        if !edit.changes(&now) {
-            return Ok(());
-        }
-        self.declare(&now, edit).await
+        self.declare_if_changed(&now, edit).await
     }
 
     /// Makes those of these members writers again whose future transactions stay valid, because a removed
@@ -172,10 +165,7 @@ impl LockedRegister<'_> {
                 roles.is_writer |= now.last_valid(peer) == Some(TransactionNumber::UNLIMITED);
             }
         }
-        if !edit.changes(&now) {
-            return Ok(());
-        }
-        self.declare(&now, edit).await
+        self.declare_if_changed(&now, edit).await
     }
 
     /// The present declaration, and the members, roles and retention after a change.
@@ -186,8 +176,9 @@ impl LockedRegister<'_> {
             (_, None) => return Err(not_found(self.name)),
         };
         let own = self.node.identity().uri.as_str();
-        let peers = if change.needs_known_peers() { self.node.network().peers().await? } else { Vec::new() };
-        let known = peers.into_iter().map(|known| known.peer.uri).collect();
+        let peers =
+            if change.needs_known_peers() { self.node.network().peer_views().await? } else { Vec::new() };
+        let known = peers.into_iter().map(|peer| peer.uri).collect();
         let edit =
             change.to_edit(&now, &Candidates { own, known, excluded: self.credentials.excluded_peers() })?;
         Ok((now, edit))
@@ -234,10 +225,14 @@ impl LockedRegister<'_> {
         let finished =
             writers.iter().filter(|writer| force || view.removals.awaited(&now, writer).members.is_empty());
         edit.cutoffs = finished.map(|writer| (writer.clone(), view.removals.forced_cutoff(writer))).collect();
-        if !edit.changes(&now) || !now.has(&self.node.identity().uri, Role::Owner) {
+        if !now.has(&self.node.identity().uri, Role::Owner) {
             return Ok(());
         }
-        self.declare(&now, edit).await
+        self.declare_if_changed(&now, edit).await
+    }
+
+    async fn declare_if_changed(self, now: &Declaration, edit: Edit) -> Result<(), RegisterError> {
+        if edit.changes(now) { self.declare(now, edit).await } else { Ok(()) }
     }
 
     /// Waits until this peer's latest declaration is durable. The caller may be repeating a change that the
@@ -271,7 +266,7 @@ impl LockedRegister<'_> {
         }
         // An invalid change fails at once.
         view.declaration.edited(edit, own, view.declaration.issued_unix_ms)?;
-        let peers = self.node.network().peers().await?;
+        let peers = self.node.network().peer_views().await?;
         let time = self.node.time_bounds().await?.earliest;
         let risk = writers.iter().find_map(|writer| find_risk(view, edit, own, writer, &peers, time));
         let compares_first = began.elapsed() < LINKED_MEMBERS_TIMEOUT && needs_comparison(view, &writers);
@@ -360,7 +355,7 @@ impl LockedRegister<'_> {
             drop(guard);
             result
         });
-        declared.await.map_err(|_| RegisterError::Stopped)??.map_err(RegisterError::Failed)
+        declared.await??.map_err(RegisterError::Failed)
     }
 }
 
@@ -372,7 +367,7 @@ async fn last_numbers(
     let store = node.store().clone();
     let id = now.id();
     let read = tokio::task::spawn_blocking(move || store.last_numbers(id)).await;
-    let stored = read.map_err(|_| RegisterError::Stopped)?.map_err(|fault| {
+    let stored = read?.map_err(|fault| {
         RegisterError::Failed(format!(
             "the last transactions of register {} cannot be read: {fault}",
             now.name
@@ -381,6 +376,10 @@ async fn last_numbers(
     let stored: BTreeMap<PeerId, TransactionNumber> = stored.into_iter().collect();
     let last_of = |uri: &str| Some((uri.to_owned(), *stored.get(&PeerId::of_uri(uri))?));
     Ok(now.with_role(Role::Writer).filter_map(last_of).collect())
+}
+
+pub(super) async fn read_view(node: &NodeHandle, name: &str) -> Result<RegisterView, RegisterError> {
+    node.registers().find(name.to_owned()).await?.ok_or_else(|| not_found(name))
 }
 
 pub(super) fn not_found(name: &str) -> RegisterError {

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use sorcha_peer_core::event::StoreFault;
 use sorcha_peer_core::types::TxId;
 use sorcha_peer_identity::verify::sign_erasure;
 use sorcha_peer_store::Store;
@@ -59,7 +58,7 @@ pub async fn prepare_erasure(node: &NodeHandle, request: ErasureRequest) -> Resu
     let store = node.store().clone();
     let register = view.id;
     let selecting = tokio::task::spawn_blocking(move || select_unerased(&store, register, ids, is_forced));
-    erasure.ids = selecting.await.map_err(|_| RegisterError::Stopped)??;
+    erasure.ids = selecting.await??;
     Ok(erasure)
 }
 
@@ -70,11 +69,10 @@ fn select_unerased(
     ids: BTreeSet<TxId>,
     is_forced: bool,
 ) -> Result<Vec<[u8; 32]>, RegisterError> {
-    let failed = |fault: StoreFault| RegisterError::Failed(fault.to_string());
     let mut selected = Vec::new();
     for id in ids.into_iter().filter(|id| store.erasure_of(register, id).is_none()) {
         let whole = hex::encode(id.as_bytes());
-        match store.transaction(&id).map_err(failed)?.as_ref().map(|stored| stored.envelope.header()) {
+        match store.transaction(&id)?.as_ref().map(|stored| stored.envelope.header()) {
             Some(header) if header.private != Some(register) => {
                 let kind = if header.private.is_some() { "private" } else { "open" };
                 return Err(RegisterError::Invalid(format!(
@@ -106,9 +104,7 @@ pub async fn sign_and_admit_erasure(
              authority"
         )));
     }
-    let tls = node.registers().settings().tls.as_ref();
-    let tls =
-        tls.ok_or_else(|| RegisterError::Failed("this peer has no key to sign erasures with".to_owned()))?;
+    let tls = &node.registers().settings().tls;
     let signed = sign_erasure(&tls.current(), erasure).map_err(RegisterError::Failed)?;
     node.registers()
         .admit(Admission::Erasure(Arc::clone(&signed)))

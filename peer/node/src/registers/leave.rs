@@ -13,7 +13,7 @@ use sorcha_registers::{RegisterId, Role, trust_domain_of};
 use tokio::time::{Instant, sleep};
 
 use super::change::RegisterError;
-use super::editor::not_found;
+use super::editor::read_view;
 use crate::handle::{Admission, NodeHandle};
 
 /// How long the linked members get to show or to fetch their copies (guess: several reconciliations, and
@@ -37,7 +37,7 @@ pub async fn leave_register(
         drop(guard);
         result
     });
-    leaving.await.map_err(|_| RegisterError::Stopped)?
+    leaving.await?
 }
 
 async fn check_and_leave(
@@ -46,9 +46,7 @@ async fn check_and_leave(
     request: LeaveRegisterRequest,
 ) -> Result<LeftRegister, RegisterError> {
     let LeaveRegisterRequest { name, force, dry_run } = request;
-    let counts =
-        node.store().count_private(&[view.id]).map_err(|fault| RegisterError::Failed(fault.to_string()))?;
-    let transactions = counts.iter().sum();
+    let transactions = node.store().count_private(&[view.id])?.iter().sum();
     let mut risks = Vec::new();
     if view.participation != Participation::Left {
         risks.extend(find_loss(node, view, transactions).await?);
@@ -78,11 +76,7 @@ pub async fn rejoin_register(node: &NodeHandle, name: &str) -> Result<(), Regist
         drop(guard);
         result
     });
-    rejoining.await.map_err(|_| RegisterError::Stopped)?
-}
-
-async fn read_view(node: &NodeHandle, name: &str) -> Result<RegisterView, RegisterError> {
-    node.registers().find(name.to_owned()).await?.ok_or_else(|| not_found(name))
+    rejoining.await?
 }
 
 async fn apply(node: &NodeHandle, id: RegisterId, change: ParticipationChange) -> Result<(), RegisterError> {
@@ -145,10 +139,7 @@ async fn describe_loss(
     let reading = tokio::task::spawn_blocking(move || {
         store.presence(&uncovered).map(|found| uncovered.into_iter().zip(found))
     });
-    let found = reading
-        .await
-        .map_err(|_| RegisterError::Stopped)?
-        .map_err(|fault| RegisterError::Failed(fault.to_string()))?;
+    let found = reading.await??;
     sole.extend(found.filter(|(_, stored)| *stored == StoredAs::Private(view.id)).map(|(id, _)| id));
     Ok(sole.first().map(|first| {
         format!("it holds the only known copy of {} of the transactions, such as {first}", sole.len())

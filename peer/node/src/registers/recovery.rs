@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use sorcha_peer_core::view::RegisterView;
 use sorcha_registers::{
-    Change, Declaration, PeerPattern, Role, SignedDeclaration, TransactionNumber, full_name, trust_domain_of,
+    Change, Declaration, PeerPattern, Role, SignedDeclaration, TransactionNumber, trust_domain_of,
 };
 
 use super::change::RegisterError;
-use super::editor::{LockedRegister, RegisterEditor, not_found};
+use super::editor::{RegisterEditor, not_found, read_view};
 use super::name_list::summarize_names;
 use super::shut_out::ShutOut;
 use crate::handle::NodeHandle;
@@ -30,12 +30,14 @@ pub async fn recover_register(
     force: bool,
 ) -> Result<RegisterView, RegisterError> {
     let own = node.identity().uri.as_str();
-    let name =
-        full_name(name, trust_domain_of(own)).map_err(|error| RegisterError::Invalid(error.to_string()))?;
-    let locked = RegisterEditor::new(node).lock(&name).await?;
+    let editor = RegisterEditor::new(node);
+    let name = editor.parse_name(name)?;
+    let locked = editor.lock(&name).await?;
     let view = locked.view.clone().ok_or_else(|| not_found(&name))?;
     if let Some(owner) = owner {
-        consent(locked, &view, owner).await?;
+        if let Some(offered) = find_offer(&view, owner)? {
+            locked.admit(offered).await?;
+        }
     } else {
         if !force {
             await_removal_of_owners(node, &view.for_claim).await;
@@ -59,7 +61,7 @@ pub async fn recover_register(
         }
         locked.sign(claim).await?;
     }
-    node.registers().find(name.clone()).await?.ok_or_else(|| not_found(&name))
+    read_view(node, &name).await
 }
 
 fn explain_needless_claim(name: &str, owners: &str, is_owner: bool) -> String {
@@ -93,13 +95,6 @@ fn renew_membership(claim: &mut Declaration) {
     let last_valid = Some(Box::new(TransactionNumber::UNLIMITED));
     claim.history.insert(last + 1, Change { is_grant: false, last_valid, ..grant.clone() });
     claim.history.insert(last + 2, grant);
-}
-
-async fn consent(locked: LockedRegister<'_>, view: &RegisterView, owner: &str) -> Result<(), RegisterError> {
-    match find_offer(view, owner)? {
-        Some(offered) => locked.admit(offered).await,
-        None => Ok(()),
-    }
 }
 
 /// The declaration that consent to `owner` would admit. `None` if this peer follows that owner already.

@@ -10,7 +10,7 @@ use sorcha_registers::{Declaration, Role};
 use crate::handle::NodeHandle;
 
 /// The peers that are revoked, banned by the configuration, or removed from the network.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct ShutOut {
     excluded: BTreeSet<PeerId>,
     /// When the network last removed a name, by URI. Another machine may have the name by now.
@@ -24,7 +24,7 @@ impl ShutOut {
 
     /// As this peer knows them now.
     pub fn at(node: &NodeHandle) -> Self {
-        node.registers().settings().tls.as_ref().map_or_default(|tls| Self::by(&tls.current()))
+        Self::by(&node.registers().settings().tls.current())
     }
 
     /// Whether the roles of a member have ended: it is shut out now, or its name was removed after the grant.

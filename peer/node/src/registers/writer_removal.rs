@@ -5,11 +5,10 @@
 //! unless it is forced.
 
 use sorcha_peer_core::types::{PeerId, WallTime};
-use sorcha_peer_core::view::RegisterView;
+use sorcha_peer_core::view::{PeerView, RegisterView};
 use sorcha_registers::{Edit, Role};
 
 use super::name_list::summarize_names;
-use crate::handle::PeerWithTraffic;
 
 /// If it is not known when a writer was last online, members that were removed within this time count as
 /// holders of its transactions. Guess: the peers of one firm are removed on one day.
@@ -48,7 +47,7 @@ pub(super) fn find_risk(
     edit: &Edit,
     own: &str,
     writer: &str,
-    peers: &[PeerWithTraffic],
+    peers: &[PeerView],
     now: WallTime,
 ) -> Option<String> {
     let declaration = &view.declaration;
@@ -57,7 +56,7 @@ pub(super) fn find_risk(
     if writer == own || view.compared.contains(&id) {
         return None;
     }
-    let known = |id: PeerId| peers.iter().map(|known| &known.peer).find(|peer| peer.id == id);
+    let known = |id: PeerId| peers.iter().find(|peer| peer.id == id);
     let last_seen = known(id).and_then(|peer| peer.last_seen);
     let since = last_seen.map_or(now.as_unix_ms().saturating_sub(FORMER_HOLDER_MS), WallTime::as_unix_ms);
     let may_hold_more = |uri: &&str| {

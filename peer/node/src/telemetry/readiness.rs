@@ -63,7 +63,6 @@ pub struct Readiness(Arc<Mutex<Inner>>);
 pub struct Check {
     /// `store`, `submissions`, `api`, `certificate`.
     pub name: String,
-    /// Whether it holds.
     pub ok: bool,
     /// Why it holds or fails, for people.
     pub reason: String,

@@ -15,7 +15,7 @@ const COMPARED_MAX: usize = 64;
 
 /// A warning for each such name.
 pub(super) async fn find_mistaken(node: &NodeHandle) -> Result<Vec<ConfigWarning>, ApiError> {
-    let Some(tls) = &node.registers().settings().tls else { return Ok(Vec::new()) };
+    let tls = &node.registers().settings().tls;
     let names = tls.list_plain_denied_names();
     if names.is_empty() {
         return Ok(Vec::new());

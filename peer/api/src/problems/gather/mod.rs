@@ -61,8 +61,8 @@ pub(super) async fn gather_facts(api: &LocalApi, memory: &mut Memory) -> Result<
     let registers = memory.registers.advance(node).await?;
     let cursors = memory.cursors.sample(api, &status).await;
     let disk = read_store(node.store(), |store| Ok(store.disk_space())).await?;
-    let tls = node.registers().settings().tls.as_ref();
-    let reload_error = tls.and_then(|tls| tls.load_error());
+    let tls = &node.registers().settings().tls;
+    let reload_error = tls.load_error();
     memory.reload_fails_since =
         reload_error.is_some().then(|| memory.reload_fails_since.unwrap_or_else(Instant::now));
     let keeps_failing = memory.reload_fails_since.is_some_and(|since| since.elapsed() >= RELOAD_GRACE);
@@ -84,7 +84,7 @@ pub(super) async fn gather_facts(api: &LocalApi, memory: &mut Memory) -> Result<
             .readiness
             .certificate()
             .map(|it| it.not_before.as_unix_ms()..it.not_after.as_unix_ms()),
-        authority: tls.and_then(|tls| read_root_validity(&tls.current())),
+        authority: read_root_validity(&tls.current()),
         reload_error: reload_error.filter(|_| keeps_failing),
         serves_alone: api.cursors.is_alone(),
         disk,

@@ -302,9 +302,8 @@ impl<'a> Survey<'a> {
     /// A partner is a trust domain with a root in `ca.crt`, or with a line in the file `partners`.
     fn list_unlinked_partners(&self) -> BTreeSet<String> {
         let mut partners = self.partners.trust_domains();
-        if let Some(tls) = &self.node.registers().settings().tls {
-            partners.extend(tls.current().bundle.trust_domains().map(str::to_owned));
-        }
+        let tls = &self.node.registers().settings().tls;
+        partners.extend(tls.current().bundle.trust_domains().map(str::to_owned));
         partners.remove(trust_domain_of(&self.node.identity().uri));
         for peer in self.peers.iter().filter(|peer| !self.is_missing(peer)) {
             partners.remove(trust_domain_of(&peer.uri));

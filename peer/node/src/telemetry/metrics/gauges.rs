@@ -22,9 +22,7 @@ const CURSORS_SHOWN_MAX: usize = 100;
 /// The values at the time of a scrape.
 #[derive(Debug, Clone, Copy)]
 pub struct Snapshot<'a> {
-    /// This peer.
     pub identity: &'a Identity,
-    /// The wall clock.
     pub now: WallTime,
     /// `None` where the driver does not answer.
     pub status: Option<&'a StatusView>,
@@ -36,7 +34,6 @@ pub struct Snapshot<'a> {
     /// Whether other peers can dial this one.
     pub reach: Reachability,
     pub store: StoreStats,
-    /// All cursors.
     pub cursors: &'a [CursorLag],
     /// The file system of the store; `None` where the system does not say.
     pub disk_space: Option<DiskSpace>,
@@ -48,7 +45,6 @@ pub struct Snapshot<'a> {
     pub backups: &'a [Arc<BackupReport>],
     /// `None` where none is loaded.
     pub certificate: Option<Certificate>,
-    /// What needs an administrator.
     pub problems: &'a [Problem],
 }
 

@@ -67,7 +67,6 @@ pub(super) async fn export(
     }
 }
 
-/// A failed request.
 struct Failure {
     reason: String,
     /// Repeating the request would not help.

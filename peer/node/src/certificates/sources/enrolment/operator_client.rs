@@ -92,8 +92,7 @@ impl OperatorClient<'_> {
     }
 
     async fn connect(&self, config: ClientConfig) -> Result<TlsStream<TcpStream>, EnrolmentError> {
-        let proxy = self.proxy.filter(|proxy| proxy.is_for(self.server));
-        let connected = connect(proxy, self.server).await;
+        let connected = connect(self.proxy, self.server).await;
         let (tcp, _) = connected.map_err(|error| self.unreachable(error))?;
         let name = ServerName::try_from(self.place.server_name());
         let name = name.map_err(|error| self.unreachable(error.to_string()))?;
