@@ -55,11 +55,12 @@ pub(crate) fn peers(network: &Validated) -> BTreeSet<String> {
 
 /// The latest `issuedBefore` among the revocations of a peer, in milliseconds since the Unix epoch: earlier
 /// certificates are revoked. An entry may give the peer's name or its URI. `None` if no entry of the peer has
-/// such a time.
+/// such a time. It is rounded up to a whole second, because a certificate cannot begin within a second.
 pub(crate) fn revoked_before(network: &Validated, peer: &str) -> Option<i64> {
     let uri = uri_of(network, peer);
     let entries = network.spec.revoked.iter().filter(|revoked| uri_of(network, &revoked.peer) == uri);
-    entries.filter_map(|revoked| parse_time(revoked.issued_before.as_deref()?).ok()).max()
+    let latest = entries.filter_map(|revoked| parse_time(revoked.issued_before.as_deref()?).ok()).max()?;
+    Some(latest + (-latest).rem_euclid(1000))
 }
 
 /// The earliest start that a new certificate of a peer may have. A revocation at a future time is ignored,

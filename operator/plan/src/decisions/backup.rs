@@ -88,10 +88,8 @@ fn order_certificate(
     let uri = sorcha_registers::backup_uri(&network.spec.tls.trust_domain, &network.network_id);
     let now = observed.now_unix_ms;
     let valid_from = denied::valid_from(network, &uri, now);
-    // Certificate times have a precision of one second.
-    let whole_second = valid_from.map(|from| from - from.rem_euclid(1000));
     let is_current = observed.backup.certificate.as_ref().is_some_and(|writer| {
-        writer.bundle == root.bundle && !writer.certificate.needs_replacing(whole_second, now)
+        writer.bundle == root.bundle && !writer.certificate.needs_replacing(valid_from, now)
     });
     (!is_current).then_some(CertificateOrder { uri, valid_from })
 }
