@@ -47,6 +47,7 @@ pub use plan::{NetworkPlan, plan};
 pub use processes::{ObservedMachine, ProcessPlan, plan_processes};
 pub use sorcha_peer_core::types::bounds::GRID_PEERS_MIN;
 pub use validate::{validate, validate_stored};
+pub use version::Version;
 
 /// SHA-256 in hex, as peers report it.
 fn sha256(text: impl AsRef<[u8]>) -> String {

@@ -4,14 +4,14 @@ use std::fmt;
 
 /// A major and a minor version. Releases that differ only in the patch number work with the same peers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Version {
+pub struct Version {
     major: u32,
     minor: u32,
 }
 
 impl Version {
     /// The oldest version that today's peers link with. It links with all earlier ones.
-    pub(crate) const OLDEST_SUPPORTED: Self = Self { major: 0, minor: 4 };
+    pub const OLDEST_SUPPORTED: Self = Self { major: 0, minor: 4 };
 
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let mut numbers = text.split('.');
@@ -19,7 +19,7 @@ impl Version {
     }
 
     /// The version in the tag of an image; `None` for a tag such as `latest`, or a digest without a tag.
-    pub(crate) fn from_image(image: &str) -> Option<Self> {
+    pub fn from_image(image: &str) -> Option<Self> {
         let (_, tag) = image.split('@').next()?.rsplit_once(':')?;
         Self::parse(tag.trim_start_matches('v'))
     }

@@ -5,7 +5,7 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 use sorcha_cli::Failure;
 use sorcha_operator_kube::Kind;
-use sorcha_operator_plan::{applications, names};
+use sorcha_operator_plan::{Version, applications, names};
 use sorcha_pki::Authority;
 use sorcha_pki::applications::ApplicationRoot;
 use sorcha_pki::files::{CERTIFICATE_FILE, KEY_FILE};
@@ -69,7 +69,7 @@ impl RecoveryPlanner<'_> {
             }
             None => {}
         }
-        self.plan_roots(&mut plan, authority);
+        self.plan_roots(&mut plan, authority, stops_peers)?;
         if stops_peers || was_interrupted {
             plan.steps.push(RecoveryStep::StartPeers);
         }
@@ -249,11 +249,21 @@ impl RecoveryPlanner<'_> {
         Ok(())
     }
 
-    fn plan_roots(&self, plan: &mut RecoveryPlan, authority: Option<&Value>) {
+    fn plan_roots(
+        &self,
+        plan: &mut RecoveryPlan,
+        authority: Option<&Value>,
+        stops_peers: bool,
+    ) -> Result<(), Failure> {
         let Self { args, survey, files, .. } = *self;
         let roots = survey.collect_roots(authority, files);
         let confirmed = roots.select(&args.trusted_roots);
-
+        let has_export = files.secrets.contains_key(&names::authority_secret(&plan.network));
+        let meets_new_authority =
+            stops_peers && !has_export || survey.stored.is_none() && authority.is_none();
+        if meets_new_authority && confirmed.is_empty() && !args.drop_old_roots {
+            self.check_image(plan)?;
+        }
         plan.steps.extend(confirmed.into_iter().map(Box::new).map(RecoveryStep::RetireRoot));
         plan.awaited_roots = args.trusted_roots.iter().filter(|root| !roots.knows(root)).cloned().collect();
 
@@ -268,6 +278,29 @@ impl RecoveryPlanner<'_> {
         let is_idle = plan.steps.is_empty() && self.interrupted_choice().is_none();
         if !args.drop_old_roots && (deletes_roots || is_idle) {
             plan.unconfirmed_roots = roots.list_unconfirmed(&args.trusted_roots);
+        }
+        Ok(())
+    }
+
+    /// Refuses an unsupported peer, which would overwrite the old root on its volume when it meets a new CA.
+    fn check_image(&self, plan: &mut RecoveryPlan) -> Result<(), Failure> {
+        let Survey { network, stored, .. } = self.survey;
+        let in_use = stored.as_ref().and_then(|stored| stored["status"]["pools"][0]["image"].as_str());
+        let image = network.spec.image.as_deref().or(in_use).unwrap_or_default();
+        match Version::from_image(image) {
+            Some(version) if version < Version::OLDEST_SUPPORTED => Err(Failure::Refused(format!(
+                "peers of the image {image} would overwrite the old CA's root on their volumes: set spec.image to version 0.4.0 or \
+                 later, or give an export of the CA with -f"
+            ))),
+            Some(_) => Ok(()),
+            None => {
+                plan.notes.push(
+                    "Continue only if the peers' image, by default that of the operator's chart, is of version 0.4.0 or later. \
+                     Earlier peers overwrite the old CA's root on their volumes."
+                        .to_owned(),
+                );
+                Ok(())
+            }
         }
     }
 }
