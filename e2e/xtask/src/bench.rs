@@ -120,7 +120,7 @@ type Limit = (&'static str, &'static str, RangeInclusive<f64>);
 
 const ANY_MORE: f64 = f64::INFINITY;
 
-const BENCHES: [Bench; 27] = [
+const BENCHES: [Bench; 26] = [
     Bench {
         name: "reach",
         about: "how fast and at what cost transactions reach all peers: the whole matrix (simulated; an hour)",

@@ -3,9 +3,16 @@
 //! Several times a second, a *tick* exports acknowledged positions, imports the numbers that other keepers
 //! have sent, and sends the changes.
 //!
-//! The ticks also drive a hand-over: the peer waits briefly for the last acknowledgements, exports and sends
-//! them, and tells the other keepers to take over. The peer also *steps back*, and lets them take over, while
-//! its disk refuses writes.
+//! The ticks also drive the [`HandOver`] of a peer that stops:
+//!
+//! 1. `Closing`: the peer gives no new batches, but still accepts acknowledgements for a moment.
+//! 2. `AwaitingExport` and `Exporting`: it accepts no more, and exports the last ones.
+//! 3. `Sending`: it sends them, and tells the other keepers to take over. Then it is `Done`.
+//!
+//! Each message also has the sender's *phase*, from which the keepers decide who serves a cursor. After a
+//! start, the phase goes from `Starting` through `CatchingUp` to `Serving`. It is `Leaving` in step 3, and
+//! while the peer *steps back* because its disk refuses writes. The keeper's `exchange` holds the phase, and
+//! knows what each other keeper has been sent.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -109,8 +116,8 @@ impl Replication {
         self.probe.get_or_insert(Probe { due: now + PROBE_INTERVAL, cursor: Arc::clone(name), write });
     }
 
-    /// Takes note that a probe has ended. If the disk refused it, `note_refused_write` has scheduled the next
-    /// probe, and only then does the disk count as failing.
+    /// Notes that the repetition of a refused write has ended. If the disk has refused it again, the caller
+    /// has already called `note_refused_write`, which has set `probe`. The disk then counts as failing.
     pub(crate) fn finish_probe(&mut self) {
         self.refuses_progress = self.probe.is_some();
     }
@@ -178,7 +185,8 @@ impl Replication {
 
         let Some(exchange) = &mut keeper.exchange else { return };
         if let Some(health) = keeper.health.filter(|_| !exchange.is_settled()) {
-            // A peer with a new disk knows no other peer yet.
+            // A peer without cursors that has not caught up may have a new disk. It has then forgotten the
+            // other keepers, so it must assume that some exist.
             let is_new = !health.is_caught_up && shared_replicas(cx.store).is_empty();
             // Whether the start has to wait for word from another keeper.
             let expects_others = exchange.has_heard_any() || is_new || health.knows_keeper;
@@ -241,6 +249,8 @@ impl Replication {
         for (remote, shared) in remotes.into_iter().zip(disclosable) {
             exchange.set_shared(&remote, shared);
             if let Some(message) = exchange.poll_message(&remote, &replicas, cx.now.time) {
+                // If the receiver takes over, it must know which cursors are being read, which workers to
+                // wait for, and whether this disk is too new to report a gap.
                 let in_use = sessions.in_use(cx.now.time).map(hash_name).collect();
                 let workers = limit_entries(sessions.list_workers(cx, accepts_workers));
                 let new_disk_age_ms = self.own_disk.age_ms(cx.now.time);

@@ -33,8 +33,8 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// Sending them again would deliver them twice at peers whose retention has removed them.
 const OUTBOX_AGE_MS_MAX: u64 = 24 * 60 * 60 * 1000;
 
-/// Opens the store of a state directory. `begin` is the time from which the first position of this run is
-/// computed; with `None` positions continue without a jump.
+/// Opens the store of a state directory. A peer passes the time as `begin` (see [`begin_run`]). With `None`,
+/// positions continue without a jump.
 pub(crate) fn open_directory(
     options: &StoreOptions,
     settings: &Settings,
@@ -58,6 +58,7 @@ pub(crate) fn open_directory(
         shared.close();
         return Err(error.to_open_error(directory));
     }
+    // Rescue the intact records of damaged files.
     salvage(&shared, Salvager::Peer);
     // Compact now, because a peer that is restarted often would never run long enough for a scheduled
     // compaction.
@@ -89,8 +90,10 @@ fn log_progress(progress: ImportProgress, logged_at: &mut Option<Instant>) {
     *logged_at = Some(Instant::now());
 }
 
-/// Makes the incarnation of this run durable, and moves the head above all positions that any store has
-/// assigned before.
+/// Makes the incarnation of this run durable, and skips ahead to a position that is derived from the time.
+///
+/// A subscriber may remember a position from this peer's previous disk, or from before a restore. Because of
+/// the jump, that position is never assigned again, so the subscriber cannot skip a new transaction.
 fn begin_run(shared: &Shared, options: &StoreOptions, begin: Option<WallTime>) -> Result<(), StoreError> {
     let contents = shared.contents.lock();
     let last_position = contents.state.positions.head;
@@ -120,12 +123,15 @@ fn begin_run(shared: &Shared, options: &StoreOptions, begin: Option<WallTime>) -
     shared.write(WriteOperation::Append(vec![record.clone(), record])).map(drop)
 }
 
-/// Finds the positions that a lost outbox may have had: the recent transactions of this peer, and all of its
-/// transactions that are set aside.
+/// Finds the positions that a lost outbox may have had: the recent transactions of this peer, and those that
+/// are set aside because this peer is no longer a writer of their register. They are sent if it becomes one
+/// again.
 fn find_recent_own(shared: &Shared, own: PeerId) -> Result<RoaringTreemap, StoreError> {
     let view = shared.view();
     let mut found = RoaringTreemap::new();
     let newest = view.parts().iter().map(|part| part.times.newest.as_unix_ms()).max().unwrap_or(0);
+    // The index has one part for each segment of the log. A part lists its pairs of origin and register once,
+    // and each row refers to that list.
     for part in view.parts() {
         let labels = part.table().label_rows(0..part.table().label_count())?;
         part.scan_kept(|row, label| {

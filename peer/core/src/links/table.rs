@@ -4,6 +4,9 @@
 //! If there are two links to a peer, the link to its later process wins. Otherwise both peers keep the link
 //! on the better path or transport. If those are equal, they keep the link dialled by the lower peer id, or
 //! the newer link if the same side dialled both. So both decide alike without negotiating.
+//!
+//! The table also owns what spans several links: when acknowledgements are due, and whose turn it is to send
+//! bulk data, such as the chunks of large bodies.
 
 use std::cmp::Ordering;
 use std::time::Duration;
@@ -46,7 +49,8 @@ pub(crate) struct Links {
     active: LiteMap<PeerId, LinkId>,
     /// A superset of the links that still wait for a hello.
     awaiting_hello: Vec<LinkId>,
-    /// The links that are visits (see `Session::visit`), in any phase. This list and the next two are short.
+    /// The *visits*, in any phase: links outside the grid, such as one to a bootstrap address. This list and
+    /// the next two are short.
     visits: Vec<(PeerId, LinkId)>,
     /// The links through a relay, in any phase.
     relayed: Vec<(PeerId, LinkId)>,
@@ -55,6 +59,7 @@ pub(crate) struct Links {
     acks: AckSchedule,
     bulk: BulkScheduler,
     mean_rtt: MeanRtt,
+    /// The peers that were refused because of their version.
     pub(crate) too_old: TooOldPeers,
 }
 
@@ -351,6 +356,7 @@ impl Links {
         let now = ctx.now.time;
         self.count_loaded_links(link);
         let Some(session) = self.sessions.get_mut(&link).filter(|_| sent <= now) else { return };
+        // A probe is a ping behind bulk data. Its round trip shows how long that data is queued.
         if rtt.is_some() || session.bulk.is_probe(sent) {
             session.line.note_pong(sent, clock, now);
         }
@@ -359,7 +365,8 @@ impl Links {
             self.mean_rtt.sample(rtt, idle_rtt);
         }
         self.bulk.receive_pong(session, sent, now);
-        if session.timeouts.note_pong(sent, now.since(sent) > idle_rtt + QUEUE_DELAY_TARGET, now) {
+        let was_queued = now.since(sent) > idle_rtt + QUEUE_DELAY_TARGET;
+        if session.timeouts.note_pong(sent, was_queued, now) {
             // A timeout was waiting for this pong. It may belong to any of these timers, so all of them
             // check.
             for timer in [Timer::Unacknowledged, Timer::Bodies, Timer::SyncRound] {
@@ -369,8 +376,8 @@ impl Links {
         session.update_packing(ctx);
     }
 
-    /// If this link is near and under load, records how many other such links compete with it for this peer's
-    /// processors.
+    /// On a link with a short round trip, processors limit the rate, not the line. If this link is such a link
+    /// and is under load, its estimate of the rate is told how many others compete with it.
     fn count_loaded_links(&mut self, link: LinkId) {
         if self.get(link).is_some_and(|session| session.line.is_near_and_loaded()) {
             let loaded = self.sessions.values().filter(|session| session.line.is_near_and_loaded()).count();
@@ -393,9 +400,12 @@ impl Links {
         Some(session.timeouts.ping_at())
     }
 
-    /// Checks whether the wait for an answer on this link has timed out. After the `deadline`, that takes a
-    /// pong without the answer, or a silence of `FRAME_TIME_MAX`. Returns when to check again, or `None` if
-    /// the wait is over.
+    /// Checks whether the wait for an answer on this link has timed out. Returns when to check again, or
+    /// `None` if the wait is over.
+    ///
+    /// At the `deadline`, the answer may still be queued in the network, so the peer sends a ping. A link
+    /// delivers in order: if the pong arrives first, there is no answer. The wait also ends if the link is
+    /// silent for `FRAME_TIME_MAX`.
     pub(crate) fn check_wait(&mut self, link: LinkId, deadline: Time, ctx: &mut Context) -> Option<Time> {
         if deadline > ctx.now.time {
             return Some(deadline);
@@ -444,17 +454,18 @@ impl Links {
         }
     }
 
-    /// The next live item to load for this link: see [`BulkScheduler::next_live_bulk`].
+    /// The next chunk or transaction that the remote peer of this link is waiting for. The caller loads it
+    /// from the store, and sends it.
     pub(crate) fn next_live_bulk(&mut self, link: LinkId, now: Time) -> Option<Item> {
         self.bulk.next_live_bulk(self.sessions.get_mut(&link)?, now)
     }
 
-    /// The next item to load and its link, round-robin: see [`BulkScheduler::next_bulk`].
+    /// The next chunk or transaction to load and send, with its link. The links take turns.
     pub(crate) fn next_bulk(&mut self, now: Time) -> Option<(LinkId, Item)> {
         self.bulk.next_bulk(&mut self.sessions, now)
     }
 
-    /// Returns whether to send a probe now: see [`BulkScheduler::begin_probe`].
+    /// Returns whether to send a ping behind the bulk data of this link now, to measure its queue.
     pub(crate) fn probe(&mut self, link: LinkId, now: Time) -> bool {
         self.bulk.begin_probe(link, &mut self.sessions, now)
     }
