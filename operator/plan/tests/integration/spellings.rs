@@ -44,9 +44,6 @@ fn a_certificate_that_replaces_a_revoked_one_begins_at_the_next_whole_second() {
     for (time, expected_ms) in [("00:00:10Z", 10_000), ("00:00:10.250Z", 11_000)] {
         let network =
             validated(&format!("revoked: [{{peer: test-peers-1, issuedBefore: '1970-01-01T{time}'}}]"));
-        assert_eq!(
-            sorcha_operator_plan::denied::valid_from(&network, "test-peers-1", 60_000),
-            Some(expected_ms)
-        );
+        assert_eq!(denied::valid_from(&network, "test-peers-1", 60_000), Some(expected_ms));
     }
 }
