@@ -94,7 +94,6 @@ pub struct Request<'a> {
     pub operation: u8,
     /// The value of the path parameter.
     pub place: &'a str,
-    /// The query string.
     pub query: &'a str,
     /// The header Idempotency-Key.
     pub key: &'a [u8],

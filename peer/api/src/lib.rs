@@ -19,6 +19,7 @@ pub mod admin;
 pub mod application_port;
 pub mod auth;
 mod backup;
+mod body_budget;
 mod context;
 mod cursor_service;
 pub mod dashboard;

@@ -15,15 +15,16 @@ use sorcha_tasks::spawn_essential;
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
+use crate::body_budget::BodyBudget;
 use crate::cursor_service::driver::CursorDriver;
 use crate::cursor_service::keepers;
 use crate::mutes::Mutes;
-use crate::publish::ack_level::WAITING_MAX;
-use crate::publish::body_budget::BodyBudget;
 use crate::shares::{Resource, Shares};
 
 /// Steps of searches that may run or wait, so that none waits for more than a few seconds.
 const SEARCH_STEPS_MAX: usize = 16;
+/// Requests of one caller that wait for holders at a time; more are refused as busy before they are accepted.
+const WAITING_MAX: usize = 4_096;
 
 /// State of the local API, which the dashboard shares. Cheap to clone.
 #[derive(Debug, Clone)]

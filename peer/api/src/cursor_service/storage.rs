@@ -121,7 +121,6 @@ impl CursorStorage {
     }
 }
 
-/// Decodes `Filter::encoded`.
 pub(crate) fn decode_filter(encoded: Bytes) -> CursorFilter {
     CursorFilter::decode(encoded).expect("this peer has encoded it")
 }

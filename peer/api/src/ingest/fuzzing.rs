@@ -7,7 +7,7 @@ use sorcha_peer_core::headers::Headers;
 use super::{BodyFormat, Posted, gzip};
 use crate::auth::access::Access;
 use crate::auth::token::presented_token;
-use crate::publish::body_budget::BodyBudget;
+use crate::body_budget::BodyBudget;
 
 /// The limit on a decompressed body. It is small, so that short inputs reach it.
 const BODY_BYTES_MAX: u64 = 128 * 1024;

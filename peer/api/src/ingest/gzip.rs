@@ -6,8 +6,8 @@ use flate2::bufread::MultiGzDecoder;
 use http::{HeaderMap, header};
 use sorcha_text::excerpt;
 
+use crate::body_budget::{BufferedBody, IncomingBody};
 use crate::error::{ApiError, ErrorKind};
-use crate::publish::body_budget::{BufferedBody, IncomingBody};
 
 /// The first bytes of a gzip file (RFC 1952 § 2.3.1).
 pub(super) const MAGIC: [u8; 2] = [0x1f, 0x8b];

@@ -18,8 +18,6 @@ use crate::error::ApiError;
 pub(crate) const WAIT_MS_MAX: u64 = 3_600_000;
 /// Default wait for holders. Guess: longer than a working link takes.
 pub(crate) const WAIT_MS_DEFAULT: u64 = 30_000;
-/// Requests of one caller that wait for holders at a time; more are refused as busy before they are accepted.
-pub(crate) const WAITING_MAX: usize = 4_096;
 
 /// When to answer a submission.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -16,10 +16,10 @@ use sorcha_peer_node::handle::SubmissionKey;
 use sorcha_proto::v1;
 use tokio::time::Instant;
 
+use crate::body_budget::BufferedBody;
 use crate::context::RequestContext;
 use crate::error::{ApiError, ErrorKind};
 use crate::publish::ack_level::AckLevel;
-use crate::publish::body_budget::BufferedBody;
 use crate::publish::pipeline::submit_each;
 use crate::publish::retry::{self, Comparison};
 use crate::publish::submit::CompleteSubmission;

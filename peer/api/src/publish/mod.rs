@@ -1,7 +1,6 @@
 //! Accepts the transactions that callers submit, for REST and gRPC. `submit` is the path of a submission.
 
 pub(crate) mod ack_level;
-pub(crate) mod body_budget;
 pub(crate) mod bulk;
 pub(crate) mod holders;
 mod open_rule;

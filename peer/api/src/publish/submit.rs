@@ -18,10 +18,10 @@ use sorcha_peer_system::clock::wall_now;
 use sorcha_proto::v1;
 use sorcha_text::excerpt;
 
+use crate::body_budget::BufferedBody;
 use crate::context::RequestContext;
 use crate::error::{ApiError, ErrorKind};
 use crate::publish::ack_level::AckLevel;
-use crate::publish::body_budget::BufferedBody;
 use crate::publish::open_rule;
 use crate::publish::retry::{self, Comparison};
 use crate::registers::warnings;

@@ -10,9 +10,9 @@ use serde::de::DeserializeOwned;
 use sorcha_peer_core::types::TxId;
 use sorcha_text::excerpt;
 
+use crate::body_budget::{PART_TIMEOUT, part_timed_out};
 use crate::context::RequestContext;
 use crate::error::ApiError;
-use crate::publish::body_budget::{PART_TIMEOUT, part_timed_out};
 use crate::rest::route::ApiState;
 use crate::transactions::lookup::IdPrefix;
 
@@ -72,7 +72,6 @@ impl<S: Sync, T: DeserializeOwned> FromRequest<S> for JsonBody<T> {
     }
 }
 
-/// Parses the body of a request.
 pub(super) fn parse_json<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
     serde_json::from_slice(body).map_err(|error| {
         ApiError::invalid("body", format!("the body is not the JSON that /openapi.json describes: {error}"))

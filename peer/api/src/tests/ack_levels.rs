@@ -17,9 +17,9 @@ use tonic::Code;
 
 use super::clients::stream_of;
 use crate::auth::access::Access;
+use crate::body_budget::BodyBudget;
 use crate::context::RequestContext;
 use crate::publish::ack_level::AckLevel;
-use crate::publish::body_budget::BodyBudget;
 use crate::publish::submit::{self, CompleteSubmission};
 use crate::testing::{TestPeer, get, http, noise};
 

@@ -30,7 +30,6 @@ pub(crate) struct RegisterFilter {
     stored: CursorFilter,
 }
 
-/// A pattern of a request.
 #[derive(Debug, Clone)]
 struct RequestedPattern {
     text: String,
@@ -146,7 +145,6 @@ impl RegisterFilter {
             .filter(|_| !self.node.registers().is_listed_as_open(label))
     }
 
-    /// The filter for the store.
     pub(crate) fn for_store(&self) -> CursorFilter {
         self.stored.clone()
     }

@@ -12,10 +12,10 @@ use sorcha_proto::v1;
 use sorcha_text::excerpt;
 
 use crate::auth::access::{Access, Permission};
+use crate::body_budget::{BodyBudget, BufferedBody};
 use crate::context::RequestContext;
 use crate::error::ApiError;
 use crate::publish::ack_level::{AckLevel, WAIT_MS_DEFAULT, WAIT_MS_MAX};
-use crate::publish::body_budget::{BodyBudget, BufferedBody};
 use crate::publish::submit::{
     CompleteSubmission, SubmissionAnswer, failover_headers, read_caller_time, submit_one,
 };

@@ -12,10 +12,10 @@ use sorcha_peer_node::handle::NodeHandle;
 use sorcha_text::excerpt;
 
 use crate::auth::access::{Access, Permission};
+use crate::body_budget::BufferedBody;
 use crate::context::RequestContext;
 use crate::error::ApiError;
 use crate::publish::ack_level::AckLevel;
-use crate::publish::body_budget::BufferedBody;
 use crate::publish::pipeline::{is_temporary, submit_each};
 use crate::publish::submit::{
     CompleteSubmission, DurableSubmission, SubmissionAnswer, failover_headers, read_caller_time,
