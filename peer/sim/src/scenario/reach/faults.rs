@@ -46,7 +46,7 @@ pub struct Faults {
     /// Share of TCP segments lost: lost frames arrive late and delay later ones (0 to 0.9)
     #[arg(long, value_name = "SHARE", default_value_t = 0.0, value_parser = number(0.0, 0.9))]
     pub tcp_loss: f64,
-    /// Warm up without dead peers or lost segments, and start these faults with the first measured transaction
+    /// Warm up without dead peers or TCP loss, and start these faults with the first measured transaction
     #[arg(long)]
     pub sudden: bool,
 }

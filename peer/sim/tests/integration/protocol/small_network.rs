@@ -181,7 +181,8 @@ fn a_push_that_the_receiver_has_discarded_is_repaired() {
     }));
     network.submit(0, 1, b"hello".to_vec());
     let id = network.accepted(0, 1);
-    network.run_until(SECOND, "it has arrived", |network| network.holders(&id) == 2);
+    // No third peer announces it, so the origin first has to learn that the receiver lacks it.
+    network.run_until(5 * SECOND, "it has arrived", |network| network.holders(&id) == 2);
 }
 
 #[test]
@@ -271,7 +272,7 @@ fn nothing_is_acknowledged_or_announced_before_it_is_durable() {
     network.probe.sent.clear();
     network.submit(0, 1, b"hello".to_vec());
     let id = network.accepted(0, 1);
-    let resends = |network: &Network| {
+    let pushes = |network: &Network| {
         network
             .probe
             .sent
@@ -280,7 +281,7 @@ fn nothing_is_acknowledged_or_announced_before_it_is_durable() {
             .count()
     };
     network.run_for(7 * SECOND / 2);
-    assert_eq!(resends(&network), 6, "sent again because it was not acknowledged");
+    assert_eq!(pushes(&network), 1, "an open link loses no push");
     let announced = |network: &Network| {
         network
             .probe
