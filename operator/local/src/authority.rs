@@ -1,7 +1,7 @@
 //! Stores the certificate authority (CA) of a local network in a folder.
 //!
-//! A step of a rotation replaces all files of the folder atomically, so the next run continues a rotation that
-//! was interrupted.
+//! A step of a rotation replaces all files of the folder atomically, so the next run continues a rotation
+//! that was interrupted.
 
 use std::path::Path;
 

@@ -76,7 +76,8 @@ impl WantedIdentity<'_> {
         if !directory.join(CERTIFICATE_FILE).exists() {
             return Ok(write_identity(directory, &issued, self.trusted_roots)?);
         }
-        // All files change at once, because a running peer must not read the new key with the old certificate.
+        // All files change at once, because a running peer must not read the new key with the old
+        // certificate.
         let files = [
             (TRUST_FILE, self.trusted_roots.as_bytes(), 0o644),
             (KEY_FILE, issued.key_pem.as_bytes(), 0o600),

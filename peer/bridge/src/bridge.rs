@@ -185,7 +185,6 @@ impl Bridge {
         tokio::time::timeout(PLAN_WAIT, planned).await.unwrap_or_default();
     }
 
-    /// Publishes a new note of this bridge.
     pub(crate) async fn publish_note(
         &self,
         channel: &Channel,

@@ -3,9 +3,8 @@
 //!
 //! The folders of `src/` are layered. `data` and `network` have plain values. `message` has what peers send
 //! each other, and `event` and `view` have what the core exchanges with its driver. `context` has the state
-//! that all subsystems share. `clock_trust` says what time it is, and `retention` what may be deleted.
-//! The other folders are subsystems, apart from
-//! `collections` and `peer`.
+//! that all subsystems share. `clock_trust` says what time it is, and `retention` what may be deleted. The
+//! other folders are subsystems, apart from `collections` and `peer`.
 //!
 //! This crate uses no socket, disk, clock or entropy: time and a random seed are passed in, and all side
 //! effects are returned as values. The same code runs in the real peer (`sorcha-peer`) and, by the thousand,

@@ -21,7 +21,6 @@ use crate::storage::StoreView;
 #[derive(Debug)]
 pub(crate) struct CursorView {
     name: Arc<str>,
-    /// The track of the subscription.
     track: TrackId,
     /// The other tracks, when the subscription began.
     earlier: Vec<EarlierTrack>,
@@ -85,6 +84,9 @@ impl CursorView {
     }
 
     /// Whether a subscriber with this filter may have missed a transaction in a run of removed positions.
+    /// First, the registers of the other tracks that have passed the whole run are taken out of the filter.
+    /// The rest is `owed`. The result is `true` if the store may have removed an owed transaction, unless the
+    /// replica's sequence numbers prove that this track has passed it at some peer (`is_settled`).
     pub(crate) fn has_missed(&self, selection: &Selection, run: Run, store: &dyn StoreView) -> bool {
         let replica = &self.replica;
         let by_position = self.earlier.iter().filter(|earlier| earlier.state.lacks(run).is_empty());
@@ -101,8 +103,9 @@ impl CursorView {
             && !is_settled(store, replica, self.track, &owed, run)
     }
 
-    /// What a subscriber with this filter has to read after `position`, and up to which position that is
-    /// enough. It leaves out the open registers that earlier tracks have passed. `None`: all of the filter.
+    /// Narrows the filter for a read after `position`, by leaving out the open registers that earlier tracks
+    /// have passed. Returns the last position to which the narrower filter applies, and that filter. `None`:
+    /// the caller reads with the whole filter.
     ///
     /// A register with its own series of sequence numbers is never left out, because its numbers would seem
     /// to be missing.

@@ -1,6 +1,8 @@
 //! Describes for an administrator what the consumers of a cursor are doing, and why transactions wait.
 //!
-//! `work_queue` explains when the consumers count as having an outage.
+//! The consumers have an *outage* if so many transactions have failed since the last success that the cause
+//! is probably not in the transactions. None is then parked. A worker has *lapsed* if it has let a lease
+//! expire and has been silent since.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

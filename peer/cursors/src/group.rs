@@ -322,7 +322,10 @@ impl ConsumerGroup {
         }
     }
 
-    /// Returns whether the consumer has got its answer, or will get it after a read.
+    /// Tries to answer a waiting consumer. A worker that holds a batch which this peer does not know is told
+    /// to resume it. Otherwise the consumer gets the first that applies: a batch if it is its turn, the error
+    /// of a failed read, or an empty batch if its wait is over. Returns whether the consumer has got its
+    /// answer, or will get it after a read.
     fn answer(&mut self, cx: &mut Context<'_>, waiter: &Waiter, holdings: &Holdings) -> bool {
         let now = cx.now.time;
         let mut allowance = Allowance::Anything;

@@ -1,4 +1,5 @@
-//! The states of a hand-over, in which the last progress is exported and then sent.
+//! The states of a hand-over, in which a keeper that stops gives its cursors to the other keepers. It first
+//! exports its last progress. It then sends the replicas.
 //!
 //! The states follow each other in the order in which they are declared, except that an incomplete export is
 //! repeated.

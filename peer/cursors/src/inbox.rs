@@ -100,8 +100,10 @@ fn begin_update(cx: &mut Context<'_>, message: u64, name: &Arc<str>, mut update:
         cx.write(name, update.into(), WritePurpose::Update { message });
         return;
     }
+    // The cursor is new to this peer, or its identity differs. A `rival` is a cursor that was created
+    // independently under the same name. It has the same `life`, which counts the deletions and new creations
+    // of a name.
     let mut start = Start::Earliest;
-    // `life` increases with each deletion and each new creation of the name.
     if let Some(rival) = known.filter(|known| known.identity.life == update.identity.life) {
         if let Some(identity) = find_common_start(rival.identity, update.identity) {
             // A publishing peer with a slow clock can date a wanted transaction before the common start.

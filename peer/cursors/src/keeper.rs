@@ -155,8 +155,10 @@ impl Keeper {
         self.check_serves_subscriber(cx, name, &Members::All, false)
     }
 
-    /// As [`Self::check_serves`], for a subscriber that only some keepers can serve, or that asks to move the
-    /// cursor here.
+    /// Fails unless this peer is the one to serve this subscriber now. Only the `members` of the subscriber's
+    /// private registers can serve it. Among them, the keeper with the last claim goes first. With
+    /// `takes_over`, the subscriber cannot reach that keeper, so this peer serves if it can. The error
+    /// redirects the client, or is `NotServed` if no keeper can serve or a hand-over is in progress.
     pub(crate) fn check_serves_subscriber(
         &mut self,
         cx: &Context<'_>,

@@ -1,7 +1,8 @@
 //! A batch that a consumer has leased, the deliveries (*jobs*) in it, and the results that the consumer
 //! reports for them.
 //!
-//! `resumption` explains resumed batches and reserved transactions.
+//! A worker *resumes* a batch that this peer does not know, for example after a failover, by naming the
+//! transactions that it is running. They are *reserved* in a new lease until the peer has their jobs.
 
 use std::sync::Arc;
 use std::time::Duration;

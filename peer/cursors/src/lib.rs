@@ -22,24 +22,6 @@
 //! | [`delivery`] | the order in which a subscriber gets transactions, and what it has acknowledged |
 //! | [`failover`] | the replica of a cursor, and the messages between keepers |
 //! | [`ledger`] | a state machine of its own, which tells what the whole peer has missed |
-//!
-//! # Terms
-//!
-//! These add to the project's glossaries.
-//!
-//! - A cursor's *replica* is the part of its state that does not depend on positions. A cursor that *fails
-//!   over* has a replica at every keeper. A cursor of the local API has a single keeper.
-//! - One keeper at a time, the cursor's *server*, delivers its transactions. A keeper *claims* the cursor by
-//!   recording in the replica that it is the server. Before a keeper stops, it *hands over*: it sends its
-//!   last progress to the other keepers, which then take over.
-//! - Keepers exchange progress as sequence numbers. To *export* acknowledged positions is to add their
-//!   numbers to the replica. To *import* numbers is to acknowledge their positions.
-//! - A cursor is read either by one *stream*, or by a group of *consumers*, which *lease* batches until a
-//!   deadline. A *worker* is a consumer that has named itself.
-//! - The type `Stream` means something else: one series of sequence numbers, from one incarnation of one
-//!   origin. Where a comment speaks of sequence numbers, a stream has this meaning.
-//! - A `Run` is an inclusive range of positions or of sequence numbers.
-//! - An *erasure* is an owner's signed order to delete the bodies of some private transactions.
 
 mod awaited_workers;
 mod batch_sender;

@@ -76,7 +76,9 @@ pub(crate) struct NewDisks {
 }
 
 impl NewDisks {
-    /// Takes a message of another keeper, and claims the cursors whose gaps that keeper cannot report.
+    /// Takes a message of another keeper, and claims the cursors whose gaps that keeper cannot report. Such a
+    /// cursor is served by that keeper, and has not passed a transaction that it may want and that this peer
+    /// had removed by the time that keeper caught up.
     pub(crate) fn receive(
         &mut self,
         cx: &mut Context<'_>,

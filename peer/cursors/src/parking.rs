@@ -34,8 +34,7 @@ pub(crate) const LOOK_UP_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct Parking {
     /// Parked transactions that are in the queue again.
     queued: BTreeSet<TxId>,
-    /// The stored cursor (its replica) as it was last compared with the queue, and the time of that
-    /// comparison.
+    /// The replica as it was last compared with the queue, and the time of that comparison.
     compared: Option<(Arc<CursorReplica>, Time)>,
     /// A read of transactions to retry is in progress.
     is_looking_up: bool,

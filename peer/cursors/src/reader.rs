@@ -198,7 +198,8 @@ impl Reader {
         self.erasures.as_mut().expect("the erasure came from this feed").give_back(erasure);
     }
 
-    /// The next thing to do.
+    /// The next thing to do. The first output requests the transactions around the start. After that, the
+    /// queued `steps` go first, and the feed is asked for more only when none is left.
     pub fn poll_output(&mut self, now: Time, store: &dyn StoreView) -> ReaderOutput {
         // `erasures` is set by the first read, so `None` means that nothing has been read yet.
         if self.erasures.is_none() {

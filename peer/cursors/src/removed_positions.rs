@@ -97,8 +97,10 @@ pub(crate) fn find_replica_start(
     owed.map(|(first, _)| first.saturating_sub(1)).fold(earliest, u64::min)
 }
 
-/// The positions in `after + 1..=end` that this peer may acknowledge because of the progress in the replica.
-/// `held` must list all stored transactions in that range that are not acknowledged here, by position.
+/// The positions in `after + 1..=end` that this peer may acknowledge because of the progress in the replica:
+/// those of the stored transactions whose numbers are acknowledged there, and the empty positions around them
+/// at which no removed transaction is owed. `held` must list all stored transactions in that range that are
+/// not acknowledged here, by position.
 pub(crate) fn find_passable(
     store: &dyn StoreView,
     replica: &CursorReplica,

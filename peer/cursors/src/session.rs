@@ -8,9 +8,10 @@
 //! of the replica until it is durable, so the store never has the position without the explanation.
 //!
 //! Skipped positions are normally stored with the next acknowledgement. A *hole* is an unacknowledged
-//! position before one that this track or another has acknowledged. When skipping closes the last hole, that
-//! is stored at once. Otherwise an idle cursor would report the hole as a gap once retention has removed both
-//! positions, and each subscription would read an earlier track's transactions again.
+//! position before one that this track or another has acknowledged. Say that 6 is acknowledged, and 5 is a
+//! hole that the filter excludes. When skipping 5 closes the last hole, that is stored at once. Otherwise an
+//! idle cursor would report 5 as a gap once retention has removed both positions. A hole before an earlier
+//! track's position would make each subscription read that track's transactions again.
 
 use std::sync::Arc;
 

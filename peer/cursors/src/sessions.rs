@@ -25,8 +25,7 @@ use crate::storage::StoreView;
 /// How many ended sessions are remembered for late acknowledgements: twice as many as can be open. All
 /// callers together can have `2 * SUBSCRIPTIONS_MAX` streams, and as many groups.
 const ENDED_MAX: usize = 8 * SUBSCRIPTIONS_MAX;
-/// Generations reserved for each incarnation (the start time of the peer in ms), because the next incarnation
-/// may be only 1 higher.
+/// Generations reserved for each incarnation, because the next incarnation may be only 1 higher.
 const GENERATIONS_PER_INCARNATION: u64 = 1 << 10;
 /// How often groups are checked for expired leases and idleness while no consumer waits.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(15);

@@ -30,7 +30,9 @@ pub(crate) fn read_start_times(track: &TrackNumbers) -> BTreeMap<Option<Register
     reserved.map(|(stream, ranges)| (stream.private(), WallTime::from_unix_ms(ranges[0].0))).collect()
 }
 
-/// Adds the start times to the update that creates or moves a cursor.
+/// Adds the start times to the update that creates or moves a cursor. Each is the earliest of: this peer's
+/// retention limit, the time in `Start::Time`, and the publication time from which transactions may still
+/// arrive here. With `Start::Earliest`, the oldest stored open transaction can lower the time further.
 pub(crate) fn record_start(
     store: &dyn StoreView,
     now: WallTime,

@@ -91,6 +91,8 @@ impl Transition {
         goal: Goal,
     ) -> Result<Self, CursorError> {
         let exists = cx.store.cursor_positions(name)?.is_some();
+        // The start whose position has to be looked up first. An existing cursor needs one only if it is
+        // moved, or if a release before 0.5.0 has created it without storing its start.
         let start = match &goal {
             Goal::Subscribe(Subscription { start: Start::Position(_), .. }, _)
             | Goal::Move(Start::Position(_))
@@ -112,8 +114,9 @@ impl Transition {
         };
         let report_wait = match &goal {
             Goal::Subscribe(subscription, _) => {
-                // Unless the subscriber asks for it, a serving keeper loses a cursor only for being no member
-                // of the subscriber's registers.
+                // If a live keeper has the claim and the subscriber has not asked for a takeover, that keeper
+                // is no member of the subscriber's private registers. It may still have acknowledgements to
+                // report.
                 let replaces_outsider = !subscription.takes_over && keeper.is_served_elsewhere(cx, name);
                 keeper.takeovers.find_wait(name, replaces_outsider)
             }

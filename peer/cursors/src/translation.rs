@@ -1,4 +1,6 @@
-//! Converts a cursor's progress between positions and sequence numbers, by export and import.
+//! Converts a cursor's progress between positions, which are valid only at this peer, and sequence numbers,
+//! which are valid at every keeper. The *export* adds the numbers of acknowledged positions to the replica.
+//! The *import* acknowledges the positions whose numbers are in the replica.
 //!
 //! The export must miss no acknowledged position. The import only saves work and corrects the reported lag,
 //! because a subscription also checks each delivery against the replica.

@@ -55,7 +55,6 @@ pub(crate) struct WorkQueue<T> {
     pub(crate) policy: RetryPolicy,
     /// How many more transactions the caller can park.
     pub(crate) parking_room: usize,
-    /// The leased batches, by number.
     leases: BTreeMap<u64, Lease<T>>,
     last_batch: u64,
     /// Deliveries that are repeated at once, in the order of their first delivery.
@@ -281,6 +280,11 @@ impl<T> WorkQueue<T> {
     }
 
     /// Counts a failed attempt for each job, and then repeats, retries or parks it.
+    ///
+    /// Gaps and erasures are *repeated*: delivered again at once, before all new deliveries. So is an
+    /// ordinary transaction if the policy never parks. Other jobs are *retried*, each in a batch of its own.
+    /// A job that has not failed alone is retried at once. One that has failed alone is parked if it has used
+    /// up its attempts, is itself to blame and finds room. Otherwise it is retried after a backoff.
     fn fail(&mut self, mut jobs: Vec<Job<T>>, tried: Tried, reason: &str, now: Time) {
         let reason: Arc<str> = reason.chars().take(REASON_CHARS_MAX).collect::<String>().into();
         for job in &mut jobs {

@@ -19,7 +19,6 @@ pub(crate) struct Contents {
     pub(crate) view: View,
     /// The totals of each open register, once a reader has asked for them.
     pub(crate) open_totals: OpenTotalsCache,
-    /// The totals of each private register.
     pub(crate) private: PrivateTotals,
     /// The totals in `private` still include transactions that the disk has lost. The maintenance thread
     /// counts again and clears this flag.

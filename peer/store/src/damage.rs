@@ -1,5 +1,4 @@
 //! Decides at which position a lost transaction is stored when it returns, and lets readers wait for it.
-//! `Losses` in the store's state lists the missing transactions.
 //!
 //! The position of a lost transaction is *reserved* for it, so that a reader that has already read the
 //! transaction does not get it twice. A reader that reaches a reserved position waits for a moment. If the

@@ -1,10 +1,10 @@
 //! The durable store of a peer: transactions, cursors of subscribers, records of other peers, and the
 //! incarnation.
 //!
-//! One append-only log, split into files called *segments*, is the source of truth. The *writer* thread
-//! appends operations in *groups* that share one sync, and answers them after that sync. It appends to the
-//! last segment, the *open* one. All earlier segments are *sealed*. Reads run concurrently. The store trusts
-//! its callers to have verified what they write.
+//! One append-only log of segments is the source of truth. The *writer* thread appends operations in groups,
+//! and answers them after the group's sync. Reads run concurrently. The store trusts its callers to have
+//! verified what they write. At each start the positions jump to a value that follows from the current time,
+//! so some are never assigned.
 //!
 //! This file is the whole interface: [`Store`] for a running peer, and [`check`], [`read_stats`], [`repair`]
 //! and [`import()`] for a stopped one. Behind it, from the bottom up:
@@ -26,19 +26,8 @@
 //!
 //! These add to the project's glossaries. The modules `log`, `index` and `room` define their own terms.
 //!
-//! - The *head* is the last assigned position. At each start the positions jump to a value that follows from
-//!   the current time, so some are never assigned.
-//! - A *run* of the peer lasts from one start to its end. The type `Run`, in contrast, is an inclusive range
-//!   of positions.
-//! - An *open transaction* is a transaction of an open register. The *number* of a transaction is its
-//!   sequence number, and a *stream* is one series of such numbers, from one incarnation of one origin.
-//! - A stored transaction is *held* if readers get it. It is *set aside*, and hidden from readers, while the
-//!   declarations of its private register do not allow it. The store *keeps* both kinds.
-//! - A transaction that the disk has lost is *missing* until it *returns*, which means that it is stored
-//!   again, or until an administrator accepts the loss.
-//! - An *erasure* is a signed order to delete the bodies of some private transactions.
-//! - A cursor's *replica* is the part of its state that does not depend on positions, and that other peers
-//!   can therefore keep too.
+//! An *open transaction* is a transaction of an open register. The *number* of a transaction is its sequence
+//! number.
 
 mod commands;
 mod contents;

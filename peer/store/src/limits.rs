@@ -20,7 +20,7 @@ pub(crate) struct Limits {
     /// Most transactions in one part of the open segment's index. Parts are small because a query sorts the
     /// last part, and a write may copy it.
     pub(crate) part_entries: usize,
-    /// Ids and idempotency keys that are collected in memory before they are written as one sorted run.
+    /// The index of ids and idempotency keys collects this many in memory, and then writes them as one batch.
     pub(crate) run_entries: usize,
     /// Shortest time for which a segment keeps removed transactions, so that one rewrite covers many
     /// removals.

@@ -1,5 +1,7 @@
 //! Opens the folder of a store: reads it, cleans up after a crash, and starts the writer thread and the
 //! maintenance thread. Both a starting peer and the commands `store repair` and `store import` use this.
+//!
+//! The tables and the lookup are opened, and both can be rebuilt from the log.
 
 use std::fs::File;
 use std::sync::Arc;

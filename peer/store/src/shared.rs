@@ -55,7 +55,7 @@ pub(crate) struct Counters {
 
 /// A transaction that [`Shared::find`] has found.
 pub(crate) struct Located {
-    /// A view that contains the transaction.
+    /// The index of the log at one moment, when it contained the transaction.
     pub(crate) view: View,
     pub(crate) entry: Entry,
     pub(crate) is_set_aside: bool,
@@ -80,8 +80,8 @@ pub(crate) struct Shared {
     /// The wall clock, for the age of idempotency keys.
     pub(crate) clock: Arc<dyn Fn() -> WallTime + Send + Sync>,
     pub(crate) contents: Mutex<Contents>,
-    /// Only a repair replaces the lookup. A thread that needs both locks must lock `contents` first, because
-    /// the writer adds to the lookup while it holds `contents`.
+    /// The index that finds ids and idempotency keys across all segments. Only a repair replaces it. A thread
+    /// that needs both locks must lock `contents` first, as the writer does when it adds to the lookup.
     pub(crate) lookup: Mutex<Arc<Lookup>>,
     /// The positions of the ids that reconciliation has recently listed to other peers, which may request
     /// them next.
@@ -210,7 +210,7 @@ impl Shared {
         let Some(part) = view.part_at(position) else { return Ok(None) };
         let entry = part.entry(position)?;
         let is_set_aside = !part.held.contains(position);
-        // The lookup gives only a hint, so the id must be compared.
+        // The lookup has only the first half of each id, and keeps stale entries, so compare the whole id.
         Ok((entry.row.key.id == *id).then_some(Located { view, entry, is_set_aside }))
     }
 

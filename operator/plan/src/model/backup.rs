@@ -123,7 +123,6 @@ impl<'a> BackupLocation<'a> {
         Some(Self { address, credentials_secret, key_secret: spec.key_secret.as_deref() })
     }
 
-    /// The location in `restore.from`.
     fn of_restore(spec: &'a Backup) -> Option<Self> {
         let restore = spec.restore.as_ref()?;
         Some(Self {

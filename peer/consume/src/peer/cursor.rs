@@ -39,7 +39,6 @@ pub(crate) struct WorkerLoad {
     pub(crate) problem: Option<String>,
 }
 
-/// The answer to a `take`.
 #[derive(Debug, Deserialize)]
 pub(crate) struct TakeAnswer {
     pub(crate) batch: String,
@@ -66,7 +65,6 @@ struct ResumeAnswer {
 /// One worker's client of one cursor.
 pub(crate) struct CursorClient {
     pub(crate) connection: Connection,
-    /// The path of the cursor.
     path: String,
     /// The registers, and how they are consumed.
     subscription: Parameters,

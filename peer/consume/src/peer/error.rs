@@ -32,7 +32,6 @@ pub(crate) enum RequestError {
     /// The TLS handshake has failed.
     #[error("{0}")]
     Untrusted(String),
-    /// The peer has answered with an error.
     #[error("{}", .problem.detail)]
     Answered { status: u16, problem: PeerProblem, retry_after: Duration },
 }

@@ -2,7 +2,8 @@
 //!
 //! The wall clock *jumps* if it does not keep pace with the monotonic clock. The linked peers *outvote* it if
 //! most of them agree that it is wrong. Their vote stands until the clock is set or a later vote replaces it,
-//! even if the links are lost.
+//! even if the links are lost. The *counted time* is the last time on which two clocks have agreed, plus the
+//! time that this peer has run since.
 
 use super::bounds::{STEADY_AFTER, TimeBounds};
 use super::counted::CountedTime;
@@ -15,7 +16,6 @@ use crate::types::{Now, Time, WallTime};
 /// correction.
 const DRIFT_MS_MAX: u64 = 10_000;
 
-/// The evidence against the wall clock.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ClockTrust {
     last_reading: Now,

@@ -1,4 +1,5 @@
-//! The erasures that this peer has verified and accepted (see `data/erasure.rs`).
+//! The erasures that this peer has verified and accepted. A member's *confirmation* says which erasures it
+//! has carried out, by their number and the sum of their marks, or says that it has left the register.
 //!
 //! Every subsystem checks this table before it sends or stores the body of a private transaction.
 

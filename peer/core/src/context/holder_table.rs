@@ -1,9 +1,10 @@
 //! The other peers that this peer may have to wait for before it lets go of its transactions. They are
 //! remembered while they are away, and across restarts.
 //!
-//! These peers count as holders even before they store a copy. Only a copy at a holder of the best rank
-//! counts as a delivery (see `HolderRank`). If all holders have the same rank, as on machines with one
-//! retention, the table is empty.
+//! These peers count as holders even before they store a copy. Only a copy at a holder of the best *rank*
+//! counts as a delivery. A holder ranks higher if it keeps the register for longer than this peer; next, if
+//! this peer dials out of its LAN and the holder is outside it; last, if it runs on another *node* (machine).
+//! If all holders have the same rank, as on machines with one retention, the table is empty.
 
 use std::collections::{BTreeMap, BTreeSet};
 

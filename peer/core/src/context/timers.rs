@@ -19,7 +19,6 @@ pub(crate) enum Timer {
     MembershipGossip,
     /// Compares the records of the network's peers with a linked peer.
     Exchange,
-    /// Sends the acknowledgements that are due.
     Acks,
     /// Replaces heads that stay silent, and continues bulk transfers.
     Unacknowledged,
@@ -51,7 +50,6 @@ pub(crate) enum Timer {
     Forget,
     /// Deletes the transactions that are beyond the retention limits.
     Retention,
-    /// Ends the bans that have expired.
     Bans,
     /// Retries failed writes of private registers, and tells their members of changes.
     Registers,

@@ -5,9 +5,8 @@
 //! row. Receivers then announce its id, so that a peer that missed the push can fetch it. Reconciliation
 //! delivers what dissemination misses.
 //!
-//! Large bodies travel in chunks. An *offer* lists the chunks of a large body that its sender can supply. In
-//! this folder, *foreign* means of another site, and the `holders` of a transaction are the peers that are
-//! known to have it, even if they are still receiving it.
+//! Large bodies travel in chunks. In this folder, the `holders` of a transaction are the peers that are known
+//! to have it, even if they are still receiving it.
 //!
 //! | part | does |
 //! |---|---|
@@ -124,7 +123,9 @@ impl Dissemination {
         ctx.store.held += 1;
         ctx.store.note_transaction(envelope.header().private);
         let private = envelope.header().private;
-        // The outbox keeps a transaction of this peer until a peer beyond the line has it.
+        // A private transaction normally makes this peer compare its register more often for a while. That is
+        // not needed if a hub is a member (`has_hub`): the hub spreads the transaction, and the outbox keeps
+        // it until a peer beyond this peer's line has it.
         let register = private.filter(|_| !ctx.hubs.is_empty()).and_then(|id| ctx.registers.get(&id));
         let has_hub =
             register.is_some_and(|register| register.members.iter().any(|peer| ctx.hubs.contains(peer)));

@@ -1,4 +1,4 @@
-//! The salts of *short ids*, the 8-byte hashes by which announcements name transactions.
+//! The salts of short ids.
 //!
 //! A salt is a number that is hashed together with the id. It changes with the network and with each epoch of
 //! ten minutes, so that a peer computes each short id once, and an attacker cannot prepare an id whose short

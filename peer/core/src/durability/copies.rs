@@ -2,8 +2,9 @@
 //! to `RetentionWindow::counts_as_copy`, which has the rule.
 //!
 //! A copy that *counts* proves that the transaction is delivered, so that this peer need not keep it. Only
-//! the copies at a destination count (see `retention/holder.rs`). A copy at any other peer with durable
-//! storage is only a *second copy*.
+//! the copies at a destination count, so the other peer must be durable and not draining, and no remembered
+//! peer may outrank it. For example, an office that keeps a register for longer than this till outranks the
+//! till next door. A copy at any other peer with durable storage is only a *second copy*.
 
 use std::time::Duration;
 

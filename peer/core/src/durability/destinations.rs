@@ -1,6 +1,6 @@
-//! Follows the transactions that have a second copy, but have not reached a destination (see
-//! `retention/holder.rs`), such as the office of a shop. They stay in the outbox, so retention does not
-//! delete them.
+//! Follows the transactions that another peer has copied, but that have not reached a destination. For
+//! example, the till next door has a sale, but the office does not yet. Such transactions stay in the outbox,
+//! so retention does not delete them.
 
 use std::time::Duration;
 

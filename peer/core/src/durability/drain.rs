@@ -1,5 +1,6 @@
-//! The state of a drain: the transactions that no staying peer is known to hold. `hand_over.rs` runs the
-//! drain. It reports only the copies at peers that are meant to keep them.
+//! The state of a drain: the *unproven* transactions, which no staying peer is known to hold. A peer *stays*
+//! unless the drain lists it as leaving too. `hand_over.rs` runs the drain, and passes on only the copies at
+//! peers that are meant to keep them.
 //!
 //! Works on ids, peers and times, not links. The first complete reconciliation round with a staying peer
 //! after the drain began shows which ids that peer lacks; these are then queried by id. A transaction that

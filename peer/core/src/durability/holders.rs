@@ -140,7 +140,6 @@ pub(crate) struct Holders {
     known: SequentialMap<TxId, Entry>,
     /// The keys of `known`, in the order in which they are evicted.
     order: VecDeque<TxId>,
-    /// The waits by token.
     waits: BTreeMap<u64, Wait>,
     /// The timeout and token of each wait, earliest first.
     deadlines: BTreeSet<(Time, u64)>,

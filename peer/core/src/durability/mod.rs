@@ -1,6 +1,9 @@
 //! Keeps transactions from being lost with this peer. `peer.rs` passes acknowledgements, timers and store
 //! results to `Durability`.
 //!
+//! A copy at a peer that has durable storage but is not a destination is only a *second copy*: it satisfies a
+//! caller that waits for holders, but the transaction stays in the outbox.
+//!
 //! The parts:
 //!
 //! - `outbox` tracks this peer's transactions until a destination (see `retention/holder.rs`) holds them, and
@@ -194,6 +197,8 @@ impl Durability {
         ctx.wake_at(Timer::Outbox, self.outbox.next());
     }
 
+    /// Records that `peer` holds these transactions, for the waiting callers, the outbox and the drain. An
+    /// `Interim` copy is only a second copy, so the drain ignores it.
     pub(crate) fn confirmed(&mut self, peer: &PeerId, ids: &[TxId], links: &Links, ctx: &mut Context) {
         if ids.is_empty() {
             return;
@@ -234,7 +239,9 @@ impl Durability {
         }
     }
 
-    /// Applies what a reconciliation round has shown another peer to hold.
+    /// Applies what a reconciliation round has shown another peer to hold: to the outbox, the waiting
+    /// callers, the check before `register leave`, and the drain. Then republishes what was too old for the
+    /// round.
     pub(crate) fn covered(&mut self, coverage: &Coverage<'_>, links: &Links, ctx: &mut Context) {
         let Coverage { peer, began, missing_remotely, scope, registers, .. } = *coverage;
         let judge = CopyJudge::new(&peer, links, ctx);

@@ -1,6 +1,5 @@
-//! The outbox: transactions submitted at this peer that no destination (see `retention/holder.rs`) is known
-//! to hold. `Durability` uses the outbox to decide which ids to ask other peers about, and which transactions
-//! to republish.
+//! The outbox: transactions submitted at this peer that no destination is known to hold. `Durability` uses
+//! the outbox to decide which ids to ask other peers about, and which transactions to republish.
 //!
 //! A transaction is *sole* until another peer confirms it. If that peer is no destination, the transaction is
 //! *copied*, and stays here. Users see only the sole transactions under the name "outbox". The store does not
@@ -41,8 +40,8 @@ pub(crate) const REMOVALS_BATCH_MAX: usize = 4096;
 /// The next page of the store's list is loaded when this few ids are tracked. With half a page left, every
 /// round has ids to confirm.
 const TRACKED_LOW_WATERMARK: usize = TRACKED_MAX / 2;
-/// An id is queried if no acknowledgement has arrived for this long: longer than three sends over a LAN plus
-/// the disk write. Guess.
+/// An id is queried if no acknowledgement has arrived for this long: longer than a round trip plus the disk
+/// write. Guess.
 const ASK_AFTER: Duration = Duration::from_secs(1);
 /// Interval between unanswered queries. Guess: a few round trips and a read of a store.
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(2);

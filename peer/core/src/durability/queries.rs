@@ -92,9 +92,9 @@ impl Durability {
         ctx.wake_at(Timer::Holders, self.holders.next());
     }
 
-    /// Asks peers about the transactions in the outbox. A peer without durable storage is not asked: its
-    /// answer would not count. `members` is the checksum of the member list, in case a ping is sent (see
-    /// [`Message::Ping`]).
+    /// Asks about the due transactions of the outbox, on one random idle link for each private register and
+    /// one for all open registers. A peer without durable storage is not asked: its answer would not count.
+    /// `members` is the checksum of the member list, in case a ping is sent.
     pub(crate) fn ask_about_outbox(&mut self, members: u64, links: &mut Links, ctx: &mut Context) {
         destinations::find_linked(&mut self.outbox, links, ctx);
         let is_due = self.outbox.next().is_some_and(|next| next <= ctx.now.time);

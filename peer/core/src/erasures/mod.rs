@@ -5,8 +5,7 @@
 //! member has missed, and `purge` removes the bytes from the disk and confirms that.
 //!
 //! An erasure passes through `verify`, `verified` and `saved`. To *admit* it is to accept it into the table.
-//! Its *mark* is a short hash that identifies it. A *summary* has checksums of a register's marks, by which
-//! two members find out whether they differ.
+//! A *summary* has checksums of a register's marks, by which two members find out whether they differ.
 
 mod exchange;
 mod purge;
@@ -48,7 +47,6 @@ pub(crate) enum ErasureSource {
     /// A backup of a peer that had admitted the erasure. The local API restores it, and waits for the reply
     /// with this token.
     Backup(u64),
-    /// Another peer.
     Peer(PeerId),
 }
 

@@ -1,5 +1,4 @@
-//! Schedules *purges*, in which the store physically removes the bodies of erased transactions from the disk.
-//! Owns `Timer::Purge`.
+//! Schedules the store's purges. Owns `Timer::Purge`.
 //!
 //! After a purge, this peer confirms the erasures to the other members of the private register. This file
 //! also saves and forwards the confirmations of those members.

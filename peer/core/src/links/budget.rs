@@ -402,8 +402,8 @@ impl Bulk {
         now: Time,
     ) -> bool {
         let is_due = self.probed.is_none_or(|at| now.since(at) >= PROBE_INTERVAL_MIN);
-        // Until the window has `settled`, a probe waits for the pending loads. It then follows a full window
-        // of data, which lets the window grow the most.
+        // Until the window's fast initial growth has ended (`settled`), a probe waits for the pending loads.
+        // It then follows a full window of data, which lets the window grow the most.
         let is_early = !self.window.settled && self.loading > 0 && total_bytes < total_window.bytes / 2;
         let is_lightly_loaded = self.under_way() < PROBE_BYTES_MIN.min(self.window.bytes / 2)
             && total_bytes < total_window.bytes / 2;

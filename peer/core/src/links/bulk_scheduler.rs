@@ -1,5 +1,6 @@
 //! Shares one limit (the *total window*) on unacknowledged bulk data among all links, round-robin. Each link
-//! also has its own queue and limit, in `budget.rs`.
+//! also has its own queue and limit. A *probe* is a ping behind the data, whose delay resizes both limits.
+//! *Live* items are urgent: chunks that follow their header, and transactions fetched after an announcement.
 
 use std::collections::VecDeque;
 

@@ -43,8 +43,8 @@ pub(crate) fn hello(rows: u32, record: Option<Arc<SignedRecord>>, ctx: &Context)
     }
 }
 
-/// Adapts this peer's hello to one link. A restricted peer is told that this peer holds no open register, so
-/// that it neither sends nor requests any.
+/// Adapts this peer's hello to one link. A *restricted* peer, with which only private registers are shared,
+/// is told that this peer holds no open register, so that it neither sends nor requests any.
 fn adapt_hello(hello: Hello, session: &Session) -> Hello {
     if session.is_restricted { Hello { holds: OpenRegisters::chosen([]), ..hello } } else { hello }
 }

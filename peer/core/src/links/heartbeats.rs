@@ -1,7 +1,9 @@
 //! `Heartbeats`: pings silent links, closes dead ones, and handles the pings and pongs of other peers. It
 //! runs on `Timer::Liveness`.
 //!
-//! `quiet.rs` explains quiet links, watchers and alarms.
+//! Most idle links are quiet. Each peer keeps the usual heartbeat with one linked peer, its *watcher*. A
+//! missing pong raises an *alarm*, which pings carry through the network, and which returns all links to the
+//! usual heartbeat for a while (`quiet.rs`).
 
 use std::time::Duration;
 
@@ -115,7 +117,6 @@ impl Heartbeats {
         without_hello
     }
 
-    /// Raises an alarm if a pong has become overdue.
     fn report_missing_pongs(&mut self, links: &mut Links, now: Time, interval: Duration) {
         let mut is_missing = false;
         for session in

@@ -51,16 +51,20 @@ pub(crate) fn update(links: &mut Links, ctx: &mut Context) {
     if !is_thin && ctx.hubs.is_empty() && !links.iter().any(|session| session.hubs.is_exchanged) {
         return;
     }
+    // A peer without a thin line uses no hub. It still lists those that it is linked to, so that a client
+    // knows that they serve it.
     let linked = find_hubs(links, ctx);
     let used = if is_thin { linked } else { Hubs::default() };
-    if !std::mem::replace(&mut ctx.hubs, used).is_subset(&used) {
-        // The lost hub may not have passed its last transactions on.
+    let used_before = std::mem::replace(&mut ctx.hubs, used);
+    if !used_before.is_subset(&used) {
+        // A hub is lost, and may not have passed its last transactions on. Reconciliation finds them.
         ctx.signal(Signal::Compare);
     }
     for link in links.ids() {
         let Some(session) = links.get_mut(link).filter(|session| session.phase == LinkPhase::Ready) else {
             continue;
         };
+        // Every ready link has this state. Two clients of one hub ping each other less often.
         let Some(quiet) = &mut session.liveness.quiet else { continue };
         quiet.shares_hub = used.intersects(&session.hubs.remote);
         session.hubs.joins_client_and_hub =

@@ -134,7 +134,8 @@ impl LineEstimate {
     }
 
     /// Handles the pong for the ping sent at `sent`. `clock`: when the remote peer answered, by its own
-    /// clock.
+    /// clock. That time splits the ping's extra delay in two. Only the part on the way out shows that this
+    /// peer's data congests the line; the rest is `queued_back`.
     pub(super) fn note_pong(&mut self, sent: Time, clock: Option<WallTime>, now: Time) {
         // The minimum delays expire only while little is in flight. Otherwise they would grow by this peer's
         // own queue, again and again during a long transfer.

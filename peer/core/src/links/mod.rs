@@ -14,9 +14,6 @@
 //! `backlog_queue.rs` and `window.rs` queue and pace the bulk data of one link. `quiet.rs` decides which idle
 //! links are pinged seldom, and explains watchers and alarms. `black_holes.rs` handles paths that silently
 //! drop large packets, and `rtt.rs` estimates round trips. `hubs.rs` finds this peer's hubs.
-//!
-//! *Bulk data* means chunks of large bodies, and stored transactions that a remote peer has requested. A
-//! *window* is a limit on the bytes that are sent and not acknowledged.
 
 mod ack_schedule;
 pub(crate) mod backlog_queue;

@@ -32,7 +32,7 @@ const CUT_LINK_PERIOD: Duration = Duration::from_secs(24 * 60 * 60);
 /// Peers whose cut links are remembered. Guess: more than a peer has links.
 const CUT_PEERS_MAX: usize = 1024;
 
-/// The heartbeat of one link whose remote peer supports quiet links.
+/// The heartbeat of one link, from the arrival of its hello on.
 #[derive(Debug, Default)]
 pub(crate) struct QuietLink {
     /// The link is quiet once the remote peer has been heard at this time or later.
@@ -193,7 +193,6 @@ impl QuietLink {
 /// A link that has ended during a long silence.
 #[derive(Debug, Clone, Copy)]
 struct Cut {
-    /// The remote peer's incarnation.
     incarnation: u64,
     /// Until when links to that peer are pinged more often.
     until: Time,

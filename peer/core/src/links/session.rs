@@ -149,7 +149,7 @@ pub(crate) struct Session {
     pub(crate) holder: KnownHolder,
     /// This link is or was the active link to its peer.
     pub(crate) was_active: bool,
-    /// The link is a *visit*: it was opened to a bootstrap address, as a shortcut, or to check that its peer
+    /// The link is a visit that was opened to a bootstrap address, as a shortcut, or to check that its peer
     /// is alive or near. The grid does not count it.
     pub(crate) visit: bool,
     /// The remote peer shares only private registers ([`OpenSharing`](crate::sharing::OpenSharing)).

@@ -49,8 +49,7 @@ pub(crate) struct Links {
     active: LiteMap<PeerId, LinkId>,
     /// A superset of the links that still wait for a hello.
     awaiting_hello: Vec<LinkId>,
-    /// The *visits*, in any phase: links outside the grid, such as one to a bootstrap address. This list and
-    /// the next two are short.
+    /// The visits, in any phase. This list and the next two are short.
     visits: Vec<(PeerId, LinkId)>,
     /// The links through a relay, in any phase.
     relayed: Vec<(PeerId, LinkId)>,
@@ -376,8 +375,8 @@ impl Links {
         session.update_packing(ctx);
     }
 
-    /// On a link with a short round trip, processors limit the rate, not the line. If this link is such a link
-    /// and is under load, its estimate of the rate is told how many others compete with it.
+    /// On a link with a short round trip, processors limit the rate, not the line. If this link is such a
+    /// link and is under load, its estimate of the rate is told how many others compete with it.
     fn count_loaded_links(&mut self, link: LinkId) {
         if self.get(link).is_some_and(|session| session.line.is_near_and_loaded()) {
             let loaded = self.sessions.values().filter(|session| session.line.is_near_and_loaded()).count();

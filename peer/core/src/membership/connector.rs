@@ -388,9 +388,14 @@ impl Connector {
         ctx.event(Event::DialFailed { address, peer, failures: failures.unwrap_or(1), error });
     }
 
-    /// Handles the loss of the last link to a peer, and sets the backoff according to how the link ended. If
-    /// the remote peer prefers another process with this peer's identity, returns how many links in a row it
-    /// has closed for that reason.
+    /// Handles the end of the last link to a peer, and sets the backoff by the first case that applies:
+    ///
+    /// 1. The link was dispensable, as a shortcut is. Its end does not count as a failure.
+    /// 2. The handshake of a dial did not finish. That counts as a failed dial.
+    /// 3. The remote peer prefers another process with this peer's identity (the link is *superseded*). Only
+    ///    then is there a result: how many links in a row it has closed for that reason.
+    /// 4. Both sides agreed to close a visit, which is no failure.
+    /// 5. An active link was lost. The member is suspected of having failed until its next sign of life.
     pub(super) fn last_link_ended(
         &mut self,
         session: &Session,
@@ -426,8 +431,8 @@ impl Connector {
         } else if session.closure.unused
             && !is_silent_since_report(session, directory, &dial_scheduler.contacts)
         {
-            // Both sides agreed to close a visit, which is no failure. If all its links were visits, this
-            // peer now dials those that its grid needs, possibly the same peers.
+            // If all its links were visits, this peer now dials those that its grid needs, possibly the same
+            // peers.
             dial_scheduler.contacts.note_closed(peer, session.liveness.last_received.wall, next);
         } else if session.was_active {
             let can_be_dialled = directory.is_dialable(&peer, &ctx.sites);

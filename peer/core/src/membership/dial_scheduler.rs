@@ -2,7 +2,8 @@
 //! gone. `Connector` calls `DialScheduler::dial` whenever `Timer::Dial` fires.
 //!
 //! This peer's connectivity state follows from whether the links that the grid needs are up. A *candidate* is
-//! a member that the grid wants dialled.
+//! a member that the grid wants dialled. A *forgotten* peer was dropped from the member table because it
+//! stayed unreachable. The *width* is the present limit on concurrent dials.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -51,7 +52,6 @@ pub(crate) enum DialPurpose {
     Forgotten,
 }
 
-/// The dials that the grid needs.
 struct Candidates {
     /// The members to dial now, best last.
     due: Vec<PeerId>,
@@ -79,7 +79,6 @@ pub(crate) struct DialScheduler {
     /// Whether the grid needed further dials when the candidates were computed, including dials that wait for
     /// their backoff.
     needs_dials: bool,
-    /// Forgotten peers that wait to be dialled.
     forgotten: BTreeMap<PeerId, Address>,
     dialling: usize,
     pub(crate) window: DialWindow,

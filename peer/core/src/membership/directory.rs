@@ -1,7 +1,9 @@
 //! `Directory`: this peer's view of the network, which other subsystems read. It holds the records of all
 //! members, and the grid that follows from them.
 //!
-//! In a network of several sites each site has its own grid, and the members of other sites are *foreign*.
+//! In a network of several sites each site has its own grid. A member is *reachable* if it has an address
+//! that is not known to fail from here. A reachable member is also *dialable*, unless it is foreign and its
+//! addresses work only inside its own cluster.
 //!
 //! The number of rows (the *row count*) grows with the number of peers. When it changes, links for the new
 //! count are dialled at once and the old links are kept, so both sets exist for a while
@@ -112,7 +114,6 @@ impl Directory {
             || ctx.config.sharing.has_restricted_domain()
     }
 
-    /// All other peers that are known, by id.
     pub(crate) fn peers(&self) -> impl Iterator<Item = &PeerId> {
         self.members.iter().map(|(peer, _)| peer)
     }

@@ -4,7 +4,8 @@
 //!
 //! A member is *suspected* from a lost link, a failed dial or another peer's report until its next sign of
 //! life. It is *gone* once a dial was not answered, or if it cannot be dialled at all. It is forgotten after
-//! it has been unreachable for about the configured time `forget_after`.
+//! it has been unreachable for about the configured time `forget_after`. Links are *lost*; a member is
+//! *missing* when a peer reports to other peers that it cannot reach the member.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -60,7 +60,6 @@ pub(crate) struct Gossip {
     news: BTreeMap<PeerId, Arc<SignedRecord>>,
     /// Missing members still to be reported.
     missed: BTreeSet<Missing>,
-    /// When the next batch may be sent.
     next_batch_at: Time,
 }
 

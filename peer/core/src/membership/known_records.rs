@@ -27,7 +27,7 @@ pub(crate) struct Member {
     pub(crate) is_reachable: bool,
     /// The member's site, and whether other sites can dial it. Cached for the same reason.
     pub(crate) location: Location,
-    /// One-byte hash of the peer that first sent its record, see [`super::eviction::introducer`].
+    /// One-byte hash of the peer that first sent its record; 0 if the member itself did.
     pub(super) introducer: u8,
     /// When the first record with this certificate arrived, in whole seconds; zero if it was loaded at
     /// startup.

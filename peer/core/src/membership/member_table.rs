@@ -1,8 +1,9 @@
-//! `MemberTable`: the newest verified record of every member, and tombstones of the members that are gone
-//! (`tombstones.rs`). It decides whether a received record changes anything, and knows nothing of links.
+//! `MemberTable`: the newest verified record of every member, and a *tombstone* for each member that is gone,
+//! which keeps its old record from adding it again. The table decides whether a received record changes
+//! anything, and knows nothing of links.
 //!
-//! The table has a size limit; `eviction.rs` sorts the members into groups, and a full table evicts from the
-//! largest group.
+//! The table has a size limit. Members are grouped by their *introducer* (the peer that first sent their
+//! record) and their address. A full table evicts from the largest group, so that no peer can flood it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,7 +21,6 @@ use crate::types::bounds::{KNOWN_MEMBERS_MAX, MISSED_PER_FRAME_MAX};
 use crate::types::{PeerId, Time};
 use crate::view::Size;
 
-/// What a record changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Change {
     /// A member that was not known.
@@ -188,7 +188,6 @@ impl MemberTable {
         Some((member.record.certificate.clone(), since.max(self.began)))
     }
 
-    /// Members by id.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&PeerId, &Member)> {
         self.known.members()
     }

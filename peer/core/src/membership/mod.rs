@@ -1,9 +1,10 @@
 //! Network membership: discovers peers, exchanges their records, dials them and forgets unreachable ones.
 //!
 //! The grid decides which links this peer needs: to all members of its own row, and a few into each other
-//! row. A link that the grid does not need is a *visit*. A member that stays unreachable is *forgotten*: it
-//! is dropped from the member table. For *cut off* see `Links::is_cut_off`, and for *shortcut* see
-//! `Session::is_shortcut`.
+//! row. A member that a peer cannot reach is reported *missing* to other peers, which check that themselves.
+//! A member that stays unreachable is *forgotten*: it is dropped from the member table. A peer is *cut off*
+//! if it has no link, or only shortcuts and relayed links that may run through them. It then cannot tell
+//! which members have failed.
 //!
 //! | part | owns | timer |
 //! |---|---|---|
@@ -81,8 +82,9 @@ pub use self::known_records::KnownRecords;
 pub(crate) use self::own_record::SignReason;
 pub(crate) use self::verification::{ReceivedRecord, RecordSource};
 
-/// A routed record (see `RecordSource::Routed`) that arrives sooner than this after the same peer's previous
-/// record is treated as gossip, whose rate is limited. Guess.
+/// A *routed* record is a periodic renewal that is sent to one peer of each row, and relayed within the row.
+/// If it arrives sooner than this after the same peer's previous record, it is treated as gossip, whose rate
+/// is limited. Guess.
 const RELAY_PAUSE: Duration = Duration::from_secs(10);
 /// A member whose record was not renewed for this many refresh intervals is forgotten, even if this peer
 /// never dials it. A linked member is kept.

@@ -5,8 +5,9 @@
 //! from the shop. The shop treats it as a member without an address: it leaves failure detection to the peers
 //! that have a link, and tries hole punching. The same holds for an IPv6 address and a shop without IPv6.
 //!
-//! Only a member whose record says that it is *partly reachable* can be out of reach. Its addresses are
-//! probed again with each of its records, and when this machine's addresses change.
+//! Only a member whose record says that it is *partly reachable* can be out of reach: it has detected its
+//! addresses itself, and none is a public IPv4 address. Its addresses are probed again with each of its
+//! records, and when this machine's addresses change.
 
 use rand::seq::IndexedRandom;
 

@@ -1,8 +1,8 @@
 //! Chooses the extra links that keep a site reachable when none of its peers can be dialled from outside (a
 //! *closed* site).
 //!
-//! The peers of a closed site dial the *exposed* peers of other sites, that is, those that accept connections
-//! from outside. Transactions then enter the closed site over these links (docs/internals/sites.md).
+//! The peers of a closed site dial the exposed peers of other sites. Transactions then enter the closed site
+//! over these links (docs/internals/sites.md).
 
 use super::directory::Directory;
 use crate::context::Context;

@@ -1,7 +1,4 @@
 //! The messages between peers, in decoded form: one variant per frame of `sorcha.peer.v1` (proto/link.proto).
-//!
-//! In the messages about peers, a *member* is any known peer of the network. In those about registers, it is
-//! a peer that the register's declaration lists.
 
 pub(crate) mod digests;
 mod fingerprint;
@@ -36,8 +33,8 @@ pub struct Frame {
     pub message: Message,
 }
 
-/// Lists the records that a peer has, by a short hash (*mark*) of each. The list covers only the peers whose
-/// ids have a given prefix.
+/// Lists the records that a peer has, by the mark of each. The list covers only the peers whose ids have a
+/// given prefix.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Marks {
     /// Length of the prefix in bits, at most `PART_BITS_MAX`; 0: all peers.

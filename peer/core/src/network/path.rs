@@ -1,8 +1,8 @@
 //! The types with which peers that cannot be dialled link to each other (docs/internals/traversal.md).
 //!
 //! Such a link is a *shortcut*. It is either *local*, between two neighbours on one LAN, or *punched*: both
-//! peers connect at the same time, so that each NAT takes the connection for an outgoing one. An
-//! *introducer*, a peer that is linked to both, arranges the punch.
+//! peers connect at the same time, so that each NAT takes the connection for an outgoing one. An introducer
+//! arranges the punch.
 
 use core::net::{IpAddr, SocketAddr};
 use std::time::Duration;

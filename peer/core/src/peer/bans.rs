@@ -9,7 +9,6 @@ use crate::membership::Membership;
 use crate::network::ban::{Ban, Subject};
 use crate::trust::Trust;
 
-/// The subsystems that a ban concerns.
 pub(super) struct BanEnforcer<'a> {
     trust: &'a mut Trust,
     links: &'a mut Links,

@@ -1,6 +1,6 @@
 //! `HolderTracker`: follows the facts that decide whose copies of this peer's transactions count as a
-//! delivery. It learns them from links and from records. `retention/holder.rs` explains how holders are
-//! ranked by these facts.
+//! delivery. It learns them from links and from records. The main facts are how long another peer keeps
+//! transactions, whether it is on this peer's LAN, and on which node (machine) it runs.
 //!
 //! Each link has the facts about its remote peer. The `HolderTable` remembers the holders that this peer must
 //! wait for even while they are away. It forgets a holder that leaves the network, is removed, or is banned
@@ -20,7 +20,6 @@ use crate::retention::{Distance, KnownHolder};
 use crate::trust::Trust;
 use crate::types::{LinkId, PeerId};
 
-/// The subsystems that know something about holders.
 pub(super) struct HolderTracker<'a> {
     pub(super) trust: &'a Trust,
     pub(super) membership: &'a Membership,

@@ -2,6 +2,8 @@
 //!
 //! An idle peer skips most periodic rounds, because the answers to its pings show equal digests of the stored
 //! transactions (`sync/agreement.rs`).
+//!
+//! A sweep gets past transactions that one peer refuses, which would otherwise fill every round.
 
 use super::Peer;
 use crate::context::Context;
@@ -15,7 +17,6 @@ use crate::registers;
 use crate::sync::{self, Reconciliation, Round, Side};
 use crate::types::TxId;
 
-/// The subsystems that take part in reconciliation.
 pub(super) struct Rounds<'a> {
     sync: &'a mut Reconciliation,
     dissemination: &'a mut Dissemination,

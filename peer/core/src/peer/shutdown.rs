@@ -1,7 +1,7 @@
 //! Drains, resumes and stops the peer, by changing `Context::lifecycle`.
 //!
-//! To *leave*, the peer signs a last record that tells them to forget it. A peer that only stops closes its
-//! links, and the other peers expect it back.
+//! To *leave*, the peer signs a last record that tells the other peers to forget it. A peer that only stops
+//! closes its links, and the other peers expect it back.
 //!
 //! A draining peer says so in its record, and begins to hand over only after it has sent that record on all
 //! links. Of two linked peers that drain at the same time, at least one therefore knows of the other.

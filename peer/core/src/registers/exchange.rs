@@ -92,6 +92,8 @@ impl Outgoing {
             let message = Message::RegisterDeclarations { declarations: Vec::new(), wanted, refused };
             links.send(link, SendPriority::Control, message, ctx);
         }
+        // A declaration is witnessed if a member other than its signer stored it before learning of any
+        // removal of the signer. The receiver must know that, so such declarations get their own frames.
         let is_witnessed = |kept: &KeptDeclaration| kept.basis == Basis::Witnessed;
         let runs = declarations.chunk_by(|kept, next| is_witnessed(kept) == is_witnessed(next));
         for frame in runs.flat_map(|run| split_into_frames(run, |kept| bytes_of(kept))) {

@@ -7,6 +7,10 @@
 //! A declaration passes through `receive_declaration`, `verified` and `saved`. To *admit* it is to accept it
 //! into the table. A *digest* is a short hash of declarations, by which two members find out whether they
 //! differ.
+//!
+//! An owner that was removed could go on signing declarations. So it matters whether the sender is a
+//! *witness*: a member other than the signer that stored the declaration before it learnt of the signer's
+//! removal. The removals in a witnessed declaration apply for good.
 
 mod exchange;
 mod reports;
@@ -55,10 +59,9 @@ pub(crate) enum DeclarationSource {
     /// The local API or the operator, which waits for the reply with this token.
     Caller(u64),
     /// A caller that restores the declaration from a backup. `is_witnessed`: the peer that was backed up was
-    /// a witness of it, as described for `Link`.
+    /// a witness of it.
     Backup { token: u64, is_witnessed: bool },
-    /// Another peer. `is_witness`: that peer says that it stored the declaration before it learnt of any
-    /// removal of the signer.
+    /// Another peer. `is_witness`: that peer says that it is a witness of the declaration.
     Link { link: LinkId, peer: PeerId, is_witness: bool },
 }
 
@@ -107,7 +110,6 @@ impl DeclarationSource {
     }
 }
 
-/// The purpose of a pending effect.
 #[derive(Debug)]
 pub(crate) enum DeclarationOperation {
     Verify(Arc<SignedDeclaration>, DeclarationSource),
@@ -405,7 +407,6 @@ impl Registers {
         }
     }
 
-    /// Handles a frame with reports on removed writers.
     pub(crate) fn receive_reports(
         &mut self,
         link: LinkId,
@@ -444,7 +445,7 @@ impl Registers {
         std::mem::take(&mut self.digests_due)
     }
 
-    /// Handles a frame with declarations. `is_witness`: see [`DeclarationSource::Link`].
+    /// Handles a frame with declarations. `is_witness`: the sender says that it is a witness of them.
     pub(crate) fn receive(
         &mut self,
         link: LinkId,

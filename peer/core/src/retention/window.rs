@@ -1,9 +1,9 @@
 //! The retention window of a register: which publication times this peer accepts, which it may delete, and
 //! when another peer's copy of a transaction counts.
 //!
-//! The *cutoff* is where the window begins at a given time. In a private register, the cutoff equals the
-//! floor. The floor of the open registers is stored, and follows the cutoff only as fast as retention
-//! deletes.
+//! Here the *cutoff* is the time at which the window begins; it has nothing to do with removed writers. In a
+//! private register, the cutoff equals the floor. The floor of the open registers is stored, and follows the
+//! cutoff only as fast as retention deletes.
 //!
 //! The local clock (`wall`) may be wrong, so `TimeBounds` also has the `earliest` and the `latest` time that
 //! may be true. Each decision takes the cautious one. Deleting cannot be undone, so it needs a `TrustedTime`,

@@ -20,6 +20,7 @@ use crate::types::bounds::IDS_PER_FRAME_MAX;
 use crate::types::{LinkId, OpId};
 
 impl Reconciliation {
+    /// Handles the result of a store query: opens a round, continues a sweep, or answers the remote peer.
     pub(crate) fn inspected(
         &mut self,
         op: OpId,
@@ -57,7 +58,9 @@ impl Reconciliation {
         }
     }
 
-    /// Answers the remote peer's ranges, given the store's `views` of the same ranges.
+    /// Answers the remote peer's ranges, given the store's `views` of the same ranges. The answer normally
+    /// requests the listed transactions that are new here. It requests none if a nearer peer is to supply
+    /// them, and at most one if a download may be bringing them already or the store is failing.
     fn answer(
         &mut self,
         comparison: Comparison,

@@ -45,7 +45,6 @@ const BACKLOG_AGE_MS: u64 = 60_000;
 /// range begins more than this long ago. Guess.
 pub(super) const NEW_LINK_AGE: Duration = Duration::from_secs(10);
 
-/// Why this peer starts to wait for a round with a remote peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum WaitReason {
     /// The two peers have not compared their stores yet.
@@ -224,7 +223,9 @@ impl CatchUp {
     }
 
     /// Handles the end of a round that this peer has opened, and decides whether this peer has now caught up.
-    /// `is_connecting`: this peer's first dials are still in progress.
+    /// A round is *clean* if this peer now holds or refuses all that the remote peer held, and its store
+    /// works. A clean round ends the wait for that peer. This peer has caught up after a clean round if it
+    /// waits for no other peer, unless its first dials are still in progress (`is_connecting`).
     pub(crate) fn round_ended(
         &mut self,
         round: &Round,

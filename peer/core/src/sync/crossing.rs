@@ -177,7 +177,9 @@ impl SiteCrossing {
         }
     }
 
-    /// Chooses the partner of the next periodic round.
+    /// Chooses the partner of the next periodic round. While a fetch is deferred, that is a peer of this site
+    /// until the wait is over, and then a peer of another site. Otherwise most rounds stay within the site:
+    /// the senior peer asks another site in half of its rounds, and the others share `CROSSING_ROUNDS`.
     pub(super) fn next_partner(&mut self, links: &Links, ctx: &mut Context) -> Partner {
         if let Some(fetch) = self.deferred {
             let is_due = ctx.now.time.since(fetch.since) >= RECORDS_WAIT && !self.waits_for_site(links, ctx);

@@ -2,15 +2,14 @@
 //! (docs/internals/reconciliation.md). This is not the fast path. It guarantees that a transaction arrives
 //! even if pushes and announcements fail. `peer.rs` passes in the `Sync` messages, timers and store results.
 //!
-//! A peer opens a *round* (see `Round`) on new links and periodically. For each message of a round, `receive`
+//! A peer opens a round (see `Round`) on new links and periodically. For each message of a round, `receive`
 //! takes the remote peer's ranges, `compare` asks the store about them, and `inspected` sends the answer.
 //!
 //! A round compares either open or private registers (`scope.rs`). It covers only transactions published
 //! since the floor.
 //!
-//! Two cases need more than a round. A long run of missing transactions (a *backlog*), as after time offline,
-//! is fetched by a *download* (`downloads.rs`). If refused transactions keep rounds from getting further, a
-//! *sweep* compares the whole store in steps (`sweeps.rs`).
+//! Two cases need more than a round. A backlog is fetched by a *download* (`downloads.rs`). If refused
+//! transactions keep rounds from getting further, a sweep follows (`sweeps.rs`).
 
 mod agreement;
 mod answer;
@@ -330,7 +329,6 @@ impl Reconciliation {
         }
     }
 
-    /// Opens the rounds that are due.
     pub(crate) fn open_rounds(&mut self, links: &mut Links, ctx: &mut Context) {
         let detours_due = self.detours.advance(&mut self.schedule, ctx.now.time);
         if self.sweeps.have_priority(ctx.now.time) {
@@ -407,7 +405,9 @@ impl Reconciliation {
     }
 
     /// Handles a `Sync` message. Returns the transactions that the remote peer requests, and the ranges to
-    /// compare afterwards.
+    /// compare afterwards. An opening message with ranges starts a round that this peer answers. In a round,
+    /// a message with ranges needs a reply, and one without ranges ends the exchange. A round that this peer
+    /// cannot answer gets an empty reply that is marked as partial, so that it is not taken for "all equal".
     pub(crate) fn receive(
         &mut self,
         link: LinkId,

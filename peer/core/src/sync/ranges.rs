@@ -2,9 +2,8 @@
 //! It is called for each message of a round.
 //!
 //! The step is a pure function from the remote peer's ranges, and the store's summaries of them, to the next
-//! message. A *fingerprint* is the count and the sum of the ids in a range. If both peers have the same
-//! fingerprint, the range is done. Otherwise, the ids of a small range are listed, and a large range is
-//! split.
+//! message. If both peers have the same fingerprint, the range is done. Otherwise, the ids of a small range
+//! are listed, and a large range is split.
 //!
 //! A list is answered with the ids that the receiver wants and the ids that the sender lacks. Each side thus
 //! requests what it misses, and is not sent a transaction that a third peer is already sending.
@@ -111,6 +110,9 @@ pub(crate) fn open(lower: SyncBound, upper: SyncBound, view: &RangeView) -> Step
 /// Answers the remote peer's ranges `theirs`. `views` are the store's summaries of the same ranges, in the
 /// same order. `listed` are the ranges that this peer listed in its previous message. No further list is
 /// added once `list_ids` ids are listed.
+///
+/// The store describes a range by all its ids (`Ids`), by the fingerprints of its `Parts`, or by its `First`
+/// ids only. In the last case the rest is left to a later round, so the step is partial.
 ///
 /// `wants` decides whether to request an id that the remote peer has listed. Its second argument says whether
 /// the store has shown that the id is absent.

@@ -68,7 +68,6 @@ pub(super) enum Turn {
     RemotePeer,
     /// A query of the store is pending. Messages of the remote peer are ignored meanwhile.
     Store,
-    /// The exchange has ended.
     Ended,
 }
 
@@ -91,8 +90,8 @@ pub(crate) struct Transfer {
     pub(super) pushed: u64,
     /// How many requested transactions arrived and were not stored.
     pub(super) wasted: u64,
-    /// The counters of the requested transactions that have arrived. `sources.rs` recognises a backlog by
-    /// them.
+    /// The series of the requested transactions that have arrived. Two peers that send the same series are
+    /// assumed to offer the same backlog.
     pub(super) counters: BTreeSet<Counter>,
 }
 
@@ -112,13 +111,15 @@ impl Transfer {
 /// What the exchange has shown about the two stores.
 #[derive(Debug, Default)]
 pub(crate) struct Findings {
-    /// One of the peers left something out, so the comparison is incomplete.
+    /// One of the peers left something out, for any reason, so the round does not prove that the other ranges
+    /// are equal. For example, the remote peer was too busy to compare.
     pub(crate) is_partial: bool,
-    /// The differences did not fit into the messages.
+    /// The differences did not fit into the messages. Unlike `is_partial`, this shows that there are many.
     pub(super) is_truncated: bool,
     /// The remote peer has listed a transaction that this peer neither holds nor refuses.
     pub(super) has_found_missing: bool,
-    /// A transaction that the remote peer holds has not arrived and is not in flight.
+    /// The remote peer holds a transaction that this round will not bring: it was not requested, was dropped
+    /// on arrival, or is left to another round or a download.
     pub(super) has_unsettled: bool,
     /// Where the first list with a missing transaction begins. In a download: where the next page begins.
     pub(super) missing_from: Option<SyncBound>,

@@ -166,7 +166,8 @@ pub(super) fn random_partner(is_foreign: bool, links: &Links, ctx: &mut Context)
 }
 
 /// Whether the periodic comparison of private registers with this peer can be skipped: a recent one found
-/// nothing missing, and the registers have been quiet.
+/// nothing missing, and the registers are *quiet*. A quiet register has caught up, has no pending removal,
+/// and has long had no change that another member may have missed.
 pub(super) fn is_settled(session: &Session, links: &Links, ctx: &Context) -> bool {
     let shared = session.shared_registers(ctx);
     let intervals = count_settled_intervals(session, &shared, links, ctx);

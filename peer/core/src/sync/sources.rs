@@ -6,8 +6,8 @@
 //! shops.
 //!
 //! During a download, a round with another peer therefore requests just one transaction, as a *sample*. If
-//! the download has brought transactions of the same *series* (origin and register), the other peer is
-//! assumed to offer the same backlog.
+//! the download has brought transactions of the same series, the other peer is assumed to offer the same
+//! backlog.
 
 use std::time::Duration;
 

@@ -68,7 +68,6 @@ struct SweepMemory {
     own_floor: WallTime,
 }
 
-/// The state of a sweep while it runs.
 #[derive(Debug, Default)]
 struct SweepProgress {
     began: Time,
@@ -141,7 +140,6 @@ impl Sweeps {
         }
     }
 
-    /// Whether steps have priority over queued rounds now.
     pub(super) fn have_priority(&self, now: Time) -> bool {
         now < self.priority_until
     }

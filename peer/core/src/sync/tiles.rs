@@ -52,7 +52,9 @@ impl Tile {
         Self { upper, settled: Fingerprint::default(), state }
     }
 
-    /// The tile of a range that the remote peer has described. `ours`: what this peer holds there.
+    /// The tile of a range that the remote peer has described. `ours`: what this peer holds there. If the two
+    /// differ and the remote peer has too many ids for one list, the tile is `Unchecked`, so that the next
+    /// question makes the remote peer split it further.
     fn comparing(range: &SyncRange, ours: Fingerprint) -> Self {
         let theirs = match &range.content {
             SyncContent::Fingerprint(theirs) => *theirs,
@@ -200,7 +202,9 @@ impl Tiles {
     }
 
     /// Replaces the tiles of the question by what the answer and the store's `views` of it show. Returns the
-    /// ids that this peer lacks.
+    /// ids that this peer lacks. A tile that differs is replaced by the answer's ranges within it. A tile
+    /// that the answer does not mention counts as compared, unless the answer `is_partial` and may have left
+    /// it out.
     pub(super) fn apply(
         &mut self,
         answer: &[SyncRange],

@@ -6,8 +6,8 @@
 //! lost link how far its own clock differs. The interval doubles as a backoff, so the slots of a longer
 //! interval are also slots of a shorter one.
 //!
-//! While this peer has a link to a public peer (see `Topology::has_public_peer`), the public peer can
-//! introduce it, so the retries are rare and soon end.
+//! While this peer has a link to a *public peer*, which all members can dial, that peer can introduce it, so
+//! the retries are rare and soon end.
 
 use core::net::SocketAddr;
 use std::collections::BTreeMap;
@@ -104,7 +104,6 @@ impl KnownPaths {
         Size { name: "remembered paths through NATs", len: self.all.len(), max: PATHS_MAX }
     }
 
-    /// Loads the paths that an earlier run has stored.
     pub(super) fn load(&mut self, paths: &[PunchedPath]) {
         self.all =
             paths.iter().take(PATHS_MAX).map(|path| (path.peer, KnownPath::new(*path, false))).collect();

@@ -2,8 +2,8 @@
 //! peers that can be dialled are lost (docs/internals/traversal.md).
 //!
 //! Such a link is a *shortcut*. It goes over a LAN to a neighbour (a *local link*), or through NATs by a
-//! *punch* (TCP hole punching). An *ordinary* link is neither a shortcut nor relayed. For *cut off*, see
-//! `Links::is_cut_off`.
+//! punch. An *ordinary* link is neither a shortcut nor relayed. A peer without an ordinary link may be *cut
+//! off* from the wider network: its shortcuts lead only to peers that cannot be dialled.
 //!
 //! A linked third peer helps in two roles. As an *observer*, it reports the public address at which it sees
 //! this peer. As an *introducer*, it forwards the *steps* (messages) by which two peers agree on a punch.

@@ -3,7 +3,8 @@
 //! An address is a *hint* until a link has proved it. Many LANs have a 192.168.1.12, so a hint may lead to
 //! any machine.
 //!
-//! `neighbours.rs` explains where hints come from, and what an exchange of addresses is.
+//! A hint comes from the neighbour's *beacon* (a broadcast on the LAN), or from an *exchange*: an *observer*,
+//! a third peer, has seen both peers at one public address, so they send each other their local addresses.
 
 use core::net::SocketAddr;
 use std::collections::VecDeque;

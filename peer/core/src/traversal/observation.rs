@@ -1,5 +1,5 @@
-//! Asks observers from which address they see this peer connect. Unlike STUN, that shows what the NAT does
-//! with TCP.
+//! Asks linked peers (*observers*) from which address they see this peer connect. Unlike STUN, that shows
+//! what the NAT does with TCP.
 
 use std::time::Duration;
 

@@ -1,5 +1,6 @@
-//! `Pair`: the progress of a punch with one other peer, and the backoff after it has failed or was refused.
-//! `punches.rs` drives it.
+//! `Pair`: the progress of a punch with one other peer, and the backoff afterwards. A punch is *refused* if
+//! it ends before either peer connects, and has *failed* if connecting gave no link. The two peers agree on
+//! it through an introducer.
 
 use core::net::{IpAddr, SocketAddr};
 use std::time::Duration;

@@ -5,8 +5,8 @@
 //! `Start`, and connects after half that time. The other peer connects when `Start` arrives, so that the two
 //! SYNs cross between the NATs.
 //!
-//! This peer punches to one of its successors on the ring of peers that some members cannot dial, and
-//! possibly along a chord (`ring.rs`).
+//! The peers that some members cannot dial form a ring by id. This peer punches to one of its *successors*
+//! (the next ids), and possibly along a *chord* (to a peer across the ring).
 
 use core::net::{IpAddr, SocketAddr};
 use core::ops::Range;
@@ -94,7 +94,6 @@ impl Punches {
         self.other_family = OtherFamily::default();
     }
 
-    /// The entry of `peer`, which is created if necessary.
     fn pair(&mut self, peer: PeerId) -> &mut Pair {
         if self.pairs.len() >= PAIRS_MAX
             && !self.pairs.contains_key(&peer)
@@ -269,8 +268,8 @@ impl Punches {
         Ok(Source { local, reported: Some(local) })
     }
 
-    /// Handles a step of `peer` that the remote peer of `link` has forwarded. A step that this peer does not
-    /// wait for is ignored.
+    /// Handles a *step* (`Request`, `Accept`, `Start` or `Refuse`) of `peer`, which the introducer on `link`
+    /// has forwarded. A request is answered; any other step is ignored unless this peer waits for it.
     pub(super) fn receive_step(
         &mut self,
         link: LinkId,

@@ -151,7 +151,9 @@ impl Feed {
         self.order.hold(is_awaited, now);
     }
 
-    /// The next step, given that the store holds transactions up to `head`.
+    /// The next step, given that the store holds transactions up to `head`. The first case that applies wins:
+    /// look back for a missing predecessor, report `CaughtUp`, read on, deliver what has waited long enough,
+    /// and otherwise wait.
     pub fn next_step(&mut self, head: u64, now: Time) -> FeedStep {
         if let Some(look_back) = self.look_back
             && (look_back.is_needed

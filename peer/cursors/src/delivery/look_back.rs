@@ -1,7 +1,6 @@
 //! Decides how far back a subscription reads the log before its start position, to avoid reporting a false
 //! gap. It reads backwards in *windows* of consecutive transactions.
 //!
-//! A *backlog* is an origin's older transactions, which this peer fetches late, for example after an outage.
 //! New transactions overtake a backlog, so a log may hold number 2,001 and after it the numbers 1 to 2,000. A
 //! subscription that starts after these sees only the last of them. When 2,002 arrives, the subscription has
 //! to look further back, or it would report 2,001 as missing.

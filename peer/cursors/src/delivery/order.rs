@@ -114,9 +114,7 @@ struct Waiting {
 struct StreamQueue {
     /// The register that [`FeedItem::Gap`] reports.
     register: Option<String>,
-    /// The incarnation to which `next` belongs.
     incarnation: u64,
-    /// Sequence to deliver next.
     next: u64,
     /// Position from which `next` was learned; 0 if it is unknown.
     learned_at: u64,
@@ -342,7 +340,9 @@ impl StreamOrder {
         self.reconciled_to = self.reconciled_to.saturating_add(count);
     }
 
-    /// Adds a transaction that was read, and returns what can be delivered now.
+    /// Adds a transaction that was read, and returns what can be delivered now. A transaction whose number
+    /// lies before its stream's next number is delivered at once, as late. Any other joins the stream's
+    /// waiting transactions, and those that then follow without a gap are released.
     ///
     /// - `is_from_first`: the subscription began before its incarnation did, so it will see sequence 1.
     /// - `until`: the deadline of its wait for predecessors.

@@ -1,9 +1,11 @@
-//! Remembers the filters with which a cursor was read, and which track has the progress under each of them;
-//! see [`super::tracks`].
+//! Remembers the filters with which a cursor was read, and which track has the progress under each of them. A
+//! track also passes the transactions that its filter excludes, so another filter normally needs a track of
+//! its own.
 //!
 //! The first track can belong to several filters: peers before 0.5.0 use it for every filter, and two peers
 //! can create one cursor independently. It may then have passed, under one filter, transactions that another
-//! one selects. The history records that, and the next subscriber of those transactions gets a gap.
+//! one selects. For example, a subscriber of `orders` passes the refunds that a subscriber of `refunds` has
+//! not got yet. The history records that, and the next subscriber of those transactions gets a gap.
 //!
 //! Events are ordered by *stamps*: Unix times in milliseconds, each of which is higher than all stamps that
 //! the history already has.
@@ -175,7 +177,9 @@ impl FilterHistory {
         stamps.fold(now.as_unix_ms(), u64::max)
     }
 
-    /// Makes this the current filter. `author` differs between peers, and between the starts of a peer.
+    /// Makes this the current filter. Nothing changes if the subscriber may continue the current track.
+    /// Otherwise the cursor returns to an earlier filter whose track it may continue, or else adds the filter
+    /// with a new track. `author` differs between peers, and between the starts of a peer.
     pub fn adopt(&mut self, selection: &Selection, author: u64, now: WallTime) {
         let is_first = self.uses.is_empty();
         if is_first {
@@ -240,8 +244,10 @@ impl FilterHistory {
         passing.any(|passing| selection.labels.keys().any(|label| self.has_passed(passing, selection, label)))
     }
 
-    /// Whether the first track, under the filter `passing`, may have passed transactions of `label` that
-    /// `selection` and one of its filters select, and no gap has been acknowledged for them.
+    /// Whether a subscriber with `selection` must get a gap for `label` because of the filter `passing`.
+    /// Three things must hold: `passing` does not select all of `label`, no subscriber has acknowledged that
+    /// gap yet, and a filter of the first track wanted transactions of `label` that `passing` may have
+    /// excluded.
     fn has_passed(&self, passing: &FilterUse, selection: &Selection, label: &RegisterLabel) -> bool {
         let covers = |filter: &FilterUse| filter.selection.covers_label(label, &selection.origins);
         let was_wanted = |FilterUse { selection: earlier, .. }: &FilterUse| {

@@ -2,6 +2,11 @@
 //!
 //! Merging replicas gives the same result in any order. A partial update has the same type as a whole
 //! replica, and is merged the same way.
+//!
+//! Each filter of the cursor has a track of progress. A track lists two sets of sequence numbers: those that
+//! a subscriber has *acknowledged*, and those that it has *missed* because retention removed them first. Two
+//! tracks are special: [`TrackId::FIRST`] is that of the first filter, and [`TrackId::START`] has what lies
+//! before the cursor's start, which counts for every filter.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::{BTreeMap, BTreeSet};
@@ -147,7 +152,8 @@ impl CursorReplica {
         for (track, numbers) in other.tracks() {
             self.add_numbers(track, numbers);
         }
-        // A track stays without its filter while there is room, because the filter may not have been sent.
+        // The history keeps at most `USES_MAX` filters, and `START` has none. A track whose filter is unknown
+        // stays while there is room, because that filter may still be sent.
         if self.further.len() > USES_MAX + 1 {
             self.further.retain(|track, _| self.history.tracks().any(|known| known == *track));
         }

@@ -1,5 +1,8 @@
 //! Compares what retention has removed at other peers with what has arrived at this peer. A reported number
 //! is missed if this peer expected it, and has neither removed it too nor still holds it.
+//!
+//! The peer *expects* the transactions that were published within the `Period` of their series. Earlier ones
+//! were not meant for this peer or were in an earlier warning, and later ones may still arrive.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -2,7 +2,9 @@
 //! longer expected to close.
 //!
 //! A *sample* is a moment at which the peer has nothing left to fetch. A number is *settled* once the peer no
-//! longer waits for it.
+//! longer waits for it. Say that 1, 2 and 5 have arrived. If 3 and 4 stay absent for `GAP_SAMPLES_MIN`
+//! samples, all numbers up to 5 are settled. The numbers 3 and 4 then count as *missed* if they can be old
+//! enough for retention to have removed them. Otherwise the peer ignores the gap.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

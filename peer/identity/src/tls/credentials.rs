@@ -191,7 +191,6 @@ pub(super) fn digest_of(files: &IdentityContent, denied_sha256: [u8; 32]) -> Fil
     digest.finalize().into()
 }
 
-/// The current and the retired roots.
 fn all_roots(current: &TrustBundle, retired: &[u8]) -> Result<TrustBundle, TrustError> {
     let retired = match TrustBundle::from_pem(retired) {
         Err(TrustError::Unreadable(PemError::None)) => TrustBundle::default(),

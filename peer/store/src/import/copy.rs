@@ -2,9 +2,6 @@
 //! Everything goes through the new store's writer thread: first the transactions at their old positions, then
 //! the rest of the database, and last the journal, whose operations are applied as version 0.1.0 would have
 //! done.
-//!
-//! A *position* is a transaction's number in the order of arrival, and the *head* is the last assigned one. A
-//! *group* is a batch of writes that share one sync.
 
 use std::path::Path;
 use std::sync::Arc;

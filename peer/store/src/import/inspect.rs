@@ -3,10 +3,6 @@
 //!
 //! An old store is a database, and a *journal* of the operations that the database had not synced yet. The
 //! journal may repeat a transaction or an idempotency key of the database. Each is counted once.
-//!
-//! A transaction is *held* if readers get it. It is *set aside* (hidden) while the *declarations*, the signed
-//! member lists of its private register, do not allow it. The *outbox* lists this peer's transactions that no
-//! other peer is known to hold.
 
 use std::collections::BTreeSet;
 

@@ -138,6 +138,8 @@ pub(crate) fn prepare(
         old => old.transpose()?.flatten(),
     };
     let mut findings = Findings::default();
+    // `old` is `None` if there is no database, or only the marker. An old store is imported unless a peer may
+    // have run on a new store beside it. Two stores are refused, unless the old one is empty.
     match old {
         Some(old) if !store.exists() => return import(directory, old, settings, progress),
         Some(old) if store.join(COPIED_FILE).exists() => {
@@ -266,8 +268,8 @@ fn open_new(new: &Path, old: &OldStore, settings: &Settings) -> Result<(Arc<Shar
 fn resume(new: &Path, old: &OldStore, settings: &Settings) -> Option<Arc<Shared>> {
     let (shared, findings) = open_new(new, old, settings).ok()?;
     let contents = shared.contents.lock();
-    // A position is *vacated* if its transaction is set aside (hidden, because its private register does not
-    // allow it). Any other vacated position would be a gap.
+    // A vacated position is expected only where a transaction is set aside. Any other had a transaction that
+    // was dropped as incomplete or has moved, and counts as a gap.
     let is_whole = !findings.has_damage()
         && contents.state.positions.vacated.is_subset(&contents.state.positions.set_aside);
     drop(contents);

@@ -20,7 +20,6 @@ const COMPARED_BYTES: u64 = 1024 * 1024;
 
 /// The place on another disk for the old files of one state directory.
 pub(crate) struct Detour {
-    /// The state directory.
     directory: PathBuf,
     /// A subfolder of `--via`. Its name has a hash of `directory`, so that several peers can share `--via`.
     folder: PathBuf,

@@ -213,8 +213,9 @@ impl Entries {
     }
 }
 
-/// A scanned transaction that may be incomplete. That is known only at the end of the scan, because the
-/// intact copy of its certificate or signature end may come later in the file.
+/// A scanned transaction that may be incomplete. Its certificate, and often the end of its signature, lie in
+/// frames that it shares with other transactions. Such a frame has several copies, so only the end of the
+/// scan shows whether one is intact.
 struct Candidate {
     entry: Entry,
     key: Option<IdempotencyKey>,

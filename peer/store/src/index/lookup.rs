@@ -1,8 +1,9 @@
-//! The lookup finds a transaction's position by its id, and an idempotency key by its digest.
+//! The *lookup* is one index over all segments. It finds a transaction's position by its id, and an
+//! idempotency key by its digest.
 //!
 //! New entries are collected in memory. Those of sealed segments are then written to an LSM tree as one
 //! sorted batch, called a *run*. The tree has a Bloom filter for each run, and its runs are merged in the
-//! background. A *table* here is one file of that tree.
+//! background. A *table* here is one file of that tree, and not the index file of a segment.
 //!
 //! A position from the lookup is only a hint, which the caller checks against the index row at that position.
 //! Removing a transaction therefore needs no write to the lookup. Merges drop the entries that have become
@@ -222,7 +223,6 @@ struct InSegment<T> {
 /// `Limits::run_entries` plus those of one segment.
 #[derive(Default)]
 struct Recent {
-    /// The position of each id.
     ids: HashMap<ShortId, InSegment<u64>>,
     keys: HashMap<KeyDigest, InSegment<IdempotencyKey>>,
     /// `None` until the first run: a small store needs no tree.

@@ -1,7 +1,7 @@
 //! Finds and counts the transactions that match a subscriber's filter, using only the index.
 //!
-//! A filter selects by origin and register, which are both in a transaction's label. For the table of a
-//! sealed segment, the filter is therefore evaluated once for each label, and not for each row.
+//! A filter selects by origin and register, which are both in a transaction's label. In a table, many rows
+//! share one label. The filter is therefore evaluated once for each label, and not for each row.
 //!
 //! The entries of the open segment, which are in memory, are matched one by one. That is quicker than sorting
 //! them into a table.

@@ -1,5 +1,6 @@
-//! One part of the index. It combines the rows of the transactions that were written to a segment, or to a
-//! stretch of it, with the set of those that the store still keeps.
+//! One part of the index. It has a row for each transaction that was written to a segment, or to a stretch of
+//! it: in memory for the open segment, and in a table for a sealed one. A removal leaves the row, so the part
+//! also has the positions that the store still keeps, in `held` and `set_aside`.
 //!
 //! Each position is kept by at most one part, the one with its current record. A part that a reader shares is
 //! copied before it is changed.
@@ -55,8 +56,9 @@ pub(crate) struct Part {
     pub(crate) first: u64,
     /// The highest position among the rows, including those of removed transactions.
     pub(crate) last: u64,
-    /// The running sums of the ids in `held`, for each [`Order`], computed on demand. They replace the
-    /// table's sums once a transaction has been removed or set aside.
+    /// For each [`Order`], the fingerprint of the held rows before every `SUM_INTERVAL`th rank, computed on
+    /// demand. The table's own sums cover all rows, so they are wrong once a transaction has been removed or
+    /// set aside.
     held_sums: [OnceLock<Arc<[Fingerprint]>>; 2],
 }
 

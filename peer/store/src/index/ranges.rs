@@ -54,8 +54,7 @@ struct Span {
     to: Option<SyncKey>,
 }
 
-/// The rows of a span in one `Part`, which are the consecutive `ranks` in `order`. Some of these rows may
-/// belong to transactions that were removed or set aside.
+/// The rows of a span in one `Part`. Some rows may belong to transactions that were removed or set aside.
 struct Slice<'a> {
     part: &'a Part,
     order: Order,

@@ -1,6 +1,6 @@
 //! Collects the sequence numbers of the transactions that a subscriber's filter skips, and joins consecutive
-//! numbers into ranges (*runs*). Without these ranges, a subscription would take the skipped numbers for
-//! missing transactions.
+//! numbers into runs. Without these runs, a subscription would take the skipped numbers for missing
+//! transactions.
 //!
 //! A *series* here is the numbering of one origin in one incarnation. A scan passes tens of thousands of
 //! index rows, so the caller looks a series up once, and a row that continues a run then costs one

@@ -1,5 +1,5 @@
-//! Reads the table of a segment; `table_format` describes its bytes. A table never changes, so it lists all
-//! transactions of its segment, including those that have been removed since.
+//! Reads a *table*, the index file of one segment. A table never changes, so it lists all transactions of its
+//! segment, including those that have been removed since.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -50,8 +50,8 @@ pub(crate) struct SegmentFacts {
     /// The length of the segment's file.
     pub(crate) bytes: u64,
     pub(crate) is_damaged: bool,
-    /// For each certificate or signature end whose first copy is damaged: that copy's offset, and the offset
-    /// of an intact copy.
+    /// For each certificate or shared part of a signature whose first copy in the segment is damaged: that
+    /// copy's offset, and the offset of an intact copy.
     pub(crate) substitutes: BTreeMap<u32, u32>,
 }
 
@@ -59,12 +59,10 @@ pub(crate) struct Table {
     pages: Pages,
     pub(crate) header: TableHeader,
     sections_start: usize,
-    /// The position of each row.
     pub(crate) positions: RoaringTreemap,
 }
 
 impl Table {
-    /// A table in memory.
     pub(crate) fn build(entries: &Entries, facts: SegmentFacts) -> Self {
         let SegmentFacts { bytes, is_damaged, substitutes } = facts;
         let header = TableHeader { segment_bytes: bytes, is_damaged, substitutes, ..TableHeader::default() };
@@ -129,7 +127,6 @@ impl Table {
         self.section(Section::Certificates).end
     }
 
-    /// The byte range of a section.
     fn section(&self, section: Section) -> Range<usize> {
         let end_of = |index: usize| self.sections_start + self.header.section_ends[index] as usize;
         let index = section as usize;
@@ -182,7 +179,7 @@ impl Table {
 
     /// The slots of the positions `from..=to`.
     pub(crate) fn slots(&self, from: u64, to: u64) -> Range<u32> {
-        // `rank` counts the positions up to and including its argument.
+        // The bitmap's own `rank` counts the positions up to and including its argument.
         let start = from.checked_sub(1).map_or(0, |before| self.positions.rank(before));
         let end = self.positions.rank(to);
         start as u32..end as u32

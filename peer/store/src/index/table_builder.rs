@@ -2,7 +2,8 @@
 //! records always give the same bytes, so a table can be checked by building it again.
 //!
 //! A table lets the store answer queries without scanning the segment. It is built when a segment is sealed
-//! or rewritten, and when recovery scans a segment.
+//! or rewritten, and when recovery scans a segment. Slots index `entries.transactions`, which are sorted by
+//! position. The table's other orders are lists of slots.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,5 +1,14 @@
-//! The format of a segment's table. A table consists of its id, the length of its [`TableHeader`], that
+//! The format of a table. It consists of its id (a hash of the rest), the length of its [`TableHeader`], that
 //! header, and the [`Section`]s. Each section is an array of items of one width. Numbers are little-endian.
+//!
+//! Each transaction has a *row*, with its position, id, publication time and place in the segment. Its
+//! register, origin and incarnation are in a *label*, which many rows share. The rows are stored by position,
+//! and a row's index there is its *slot*. Two further sections list slots in other orders, and an index into
+//! such a list is a *rank*. For example, positions 10, 11 and 12 have the slots 0, 1 and 2. If 12 was
+//! published first, `ByTime` is `[2, 0, 1]`, so position 12 has rank 0 there.
+//!
+//! A table stores running fingerprints, called *sums*, so that the fingerprint of a long range of ranks is a
+//! subtraction.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -16,8 +25,8 @@ use crate::log::change::PositionSet;
 use crate::log::record::IdempotencyKey;
 use crate::log::segment::Extent;
 
-/// The number of ranks between two stored sums. The fingerprint of any range needs two sums, and fewer than
-/// this many rows at each end.
+/// The number of ranks between two stored sums. The fingerprint of the first 130 ranks is the stored sum of
+/// the first 128, plus the ids of two rows.
 pub(crate) const SUM_INTERVAL: u32 = 64;
 
 /// The sections of a table, in the order in which they are stored.
@@ -25,7 +34,7 @@ pub(crate) const SUM_INTERVAL: u32 = 64;
 pub(super) enum Section {
     /// A [`Row`] and the index of its label, by position.
     Rows,
-    /// The slots of the open transactions, by publication time and id.
+    /// The slots of the transactions of open registers, by publication time and id.
     ByTime,
     /// For each multiple of [`SUM_INTERVAL`], the fingerprint of all lower ranks in `ByTime`.
     TimeSums,
@@ -107,8 +116,8 @@ pub(crate) struct TableHeader {
     /// The segment has damaged bytes, and waits to be rewritten.
     #[prost(bool, tag = "15")]
     pub(crate) is_damaged: bool,
-    /// For each certificate or signature end whose first copy is damaged: that copy's offset, and the offset
-    /// of an intact copy.
+    /// A segment has several copies of each certificate and of each signature end. This maps the offset of a
+    /// damaged first copy to that of an intact one.
     #[prost(btree_map = "uint32, uint32", tag = "16")]
     pub(crate) substitutes: BTreeMap<u32, u32>,
 }
@@ -159,7 +168,6 @@ impl Item for LabelRow {
     }
 }
 
-/// A transaction's row as a table stores it.
 #[derive(Clone, Copy)]
 pub(crate) struct TableRow {
     pub(crate) row: Row,
@@ -265,7 +273,7 @@ impl Item for u64 {
     }
 }
 
-/// Counts and sums of a set of transactions.
+/// The fingerprint and the sizes of a set of transactions.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Totals {
     /// The fingerprint of the open transactions.

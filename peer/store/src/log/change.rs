@@ -20,7 +20,6 @@ pub(crate) struct ChangeRecord {
     pub(crate) change: Option<Change>,
 }
 
-/// One change of the store's state.
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub(crate) enum Change {
     #[prost(message, tag = "1")]
@@ -139,7 +138,8 @@ pub(crate) struct Removal {
     pub(crate) ranges: Option<RangesRecord>,
 }
 
-/// The position of the last removed transaction of an origin in a register.
+/// The position of the last removed transaction of an origin in a register. It tells whether a subscriber
+/// with a filter has missed anything.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct RemovedLabel {
     /// Empty if the entry applies to every origin and register.
@@ -226,7 +226,6 @@ pub(crate) struct ErasureRecord {
     pub(crate) received_unix_ms: u64,
 }
 
-/// The record of another peer.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct PeerRecord {
     #[prost(bytes = "vec", tag = "1")]
@@ -248,8 +247,7 @@ pub(crate) struct RegisterChange {
     pub(crate) returned: PositionSet,
 }
 
-/// The state of a store without its cursors, peers and registers. The fields are those of `State` and its
-/// parts.
+/// The state of a store without its cursors, peers and registers.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Summary {
     #[prost(uint64, tag = "1")]
@@ -287,7 +285,8 @@ pub(crate) struct Summary {
     #[prost(message, optional, tag = "19")]
     pub(crate) losses: Option<LossRecord>,
     /// The numbers of the segments (not positions) that contain no reason why a private transaction was
-    /// parked (see `state::reasons`). Older records lack this field.
+    /// parked. A reason may quote an erased body, so a purge searches all other segments. Older records lack
+    /// this field.
     #[prost(message, optional, tag = "24")]
     pub(crate) without_reasons: Option<PositionSet>,
     /// The sequence numbers that retention has removed. Older records lack this field.
@@ -295,10 +294,12 @@ pub(crate) struct Summary {
     pub(crate) removed_ranges: Option<RangesRecord>,
 }
 
-/// An update of the state's `Losses`.
+/// An update of the list of missing transactions. A loss is *settled* when the transaction is fetched again,
+/// recovered, or given up by an administrator. The position of one that was given up stays in
+/// `Summary::lost`, because readers must still be told of the gap.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct LossRecord {
-    /// The positions that the lost transactions had.
+    /// The positions of the transactions that become missing.
     #[prost(message, required, tag = "1")]
     pub(crate) missing: PositionSet,
     /// Lost positions that were found after the peer's last run had ended, so no reader has been told of a
@@ -322,7 +323,7 @@ pub(crate) struct LossRecord {
 }
 
 impl From<LossRecord> for Change {
-    // Store format 7 has no kind of change for losses, so they are a field of `Restore`.
+    // Store format 7 has no kind of change for this list, so it is a field of `Restore`.
     fn from(losses: LossRecord) -> Self {
         Self::Restore(Box::new(Summary { losses: Some(losses), ..Summary::default() }))
     }

@@ -25,6 +25,7 @@ pub(crate) enum Kind {
     /// A piece of a large body or of its chunk tree.
     Piece = 2,
     Certificate = 3,
+    /// The final bytes that the signatures of one batch have in common, stored apart from their transactions.
     SignatureEnd = 4,
     /// The key by which the retry of a submission is recognised.
     IdempotencyKey = 5,
@@ -52,7 +53,6 @@ pub(crate) enum PlaceInGroup {
 pub(crate) struct FrameHeader {
     /// The length of the whole frame, including the header.
     pub(crate) bytes: usize,
-    /// Whether this is the first frame of a group. All earlier frames were then synced before it was written.
     pub(crate) begins_group: bool,
 }
 

@@ -1,13 +1,11 @@
 //! The log: the segment files and their records. The indices and the state are computed from it.
 //!
-//! A segment consists of *frames*, which are entries with a checksum, and unrelated to the frames of a link.
 //! A record takes one frame. A transaction may depend on two further kinds of frames:
 //!
 //! - A large body and its chunk tree are split into *pieces*, which lie right before the transaction's
 //!   record.
-//! - A *shared frame* stores a certificate or a *signature end* for all transactions of the segment that use
-//!   it. A signature end is the final bytes that the signatures of one batch have in common. A shared frame
-//!   is written several times. Transactions refer to it by its *name*, the offset of its first copy.
+//! - A shared frame is written several times. Transactions refer to it by its *name*, the offset of its first
+//!   copy.
 //!
 //! | module | job |
 //! |---|---|

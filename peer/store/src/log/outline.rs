@@ -5,7 +5,7 @@
 //! With the outline, damage loses neither a cursor's acknowledgements nor a register's declarations, and a
 //! lost transaction is recognised when another peer sends it again.
 //!
-//! After each group of records is synced to the segment, one frame is appended to the outline. The outline
+//! The segment is synced once for each group, and then one frame is appended to the outline. The outline
 //! itself is not synced, so a reader uses it only up to the first frame that fails verification.
 
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! The records of the log, and the encoding of transactions and idempotency keys.
 //!
-//! A transaction's record contains its header, and its body if that is small. A large body lies in pieces, as
-//! does its *chunk tree*, the Merkle tree that proves each chunk. The certificate, and often the signature
-//! end, lie in shared frames.
+//! A transaction's record contains its header, and its body if that is small. A large body lies right before
+//! the record, in frames called *pieces*, as does its *chunk tree*, the Merkle tree that proves each chunk.
+//! The certificate lies in a shared frame. So, often, does the signature end.
 
 use std::sync::Arc;
 
@@ -25,7 +25,6 @@ const HASH_BYTES: u64 = 32;
 /// indices (measured).
 const TRANSACTION_OVERHEAD_BYTES: u64 = 160;
 
-/// One entry of the log.
 #[derive(Clone)]
 pub(crate) enum Record {
     Transaction(Transaction),
@@ -184,7 +183,7 @@ pub(crate) struct TransactionRecord {
     /// The offset of the frame with the certificate.
     #[prost(uint32, tag = "6")]
     pub(crate) certificate: u32,
-    /// Missing if the body lies in pieces, or is erased.
+    /// `None` if the body lies in pieces, or is erased.
     #[prost(bytes = "bytes", optional, tag = "7")]
     pub(crate) body: Option<Bytes>,
     /// When the transaction was published again with a new date, or 0 if it never was.
@@ -342,7 +341,6 @@ impl Transaction {
         tree::proof_nodes(chunk, tree::chunk_count(body.content_bytes)).into_iter().map(read_node).collect()
     }
 
-    /// The idempotency key in this record.
     pub(crate) fn idempotency_key(&self) -> Option<IdempotencyKey> {
         let id = self.envelope.id();
         let position = self.position;

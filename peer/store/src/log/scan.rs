@@ -25,8 +25,7 @@ const PAGE_BYTES: u64 = 4096;
 
 /// What a scan finds, in the order of the file.
 pub(crate) enum Scanned {
-    /// A group of records begins at this offset. All earlier bytes had been synced before the group was
-    /// written.
+    /// A group begins at this offset. All earlier bytes had been synced before the group was written.
     GroupBegin(u64),
     Transaction(Box<ScannedTransaction>),
     IdempotencyKey(IdempotencyKey),
@@ -145,7 +144,7 @@ fn decode(
             Some(Scanned::Change(change.ok_or(Undecodable)?, extent))
         }
         Kind::Certificate | Kind::SignatureEnd => {
-            // Each copy of a shared frame begins with its name.
+            // Each copy of a shared frame begins with the offset of the first copy, which is its `name`.
             let (name, content) = content.split_first_chunk().ok_or(Undecodable)?;
             let frame = || SharedFrame { kind, offset: extent.offset, content: content.to_vec() };
             result.shared.entry(u32::from_le_bytes(*name)).or_insert_with(frame);
@@ -165,7 +164,6 @@ struct IntactFrame {
 struct Window<'a> {
     retries: &'a ReadRetries,
     file: FileReader,
-    /// The length of the file.
     length: u64,
     /// The offset of `bytes` in the file.
     start: u64,

@@ -15,7 +15,8 @@ use crate::folder::{FileReader, Folder};
 /// The length of a piece's content; only the last piece of a series may be shorter. It equals the size of a
 /// chunk, because other peers request a body chunk by chunk.
 pub(crate) const PIECE_BYTES: usize = sorcha_peer_core::types::bounds::CHUNK_BYTES;
-/// The content of a shared frame begins with its name, which has this length.
+/// A shared frame has several copies, whose content begins with its *name*: the offset of the first copy, in
+/// this many bytes.
 pub(crate) const SHARED_NAME_BYTES: usize = 4;
 
 /// Where a frame lies in its segment.

@@ -1,5 +1,6 @@
-//! Keeps track of the shared frames in the segment that is being written, and decides when each is repeated.
-//! The caller does the writing.
+//! A *shared frame* stores a certificate, or the end that the signatures of one batch have in common, for all
+//! transactions of a segment that use it. Its *name* is the offset of its first copy. This module decides
+//! when each is repeated, and the caller does the writing.
 //!
 //! Damage to a shared frame would affect many transactions, so the frame is repeated at the end of a group.
 //! For example, a new certificate ends at offset 1,000. It is repeated at the end of its own group, of the

@@ -13,7 +13,6 @@ pub(crate) const TAIL_FILE: &str = "tail";
 pub(crate) struct Tail {
     /// The random number that identifies the store.
     pub(crate) store: u64,
-    /// The number of the open segment.
     pub(crate) segment: u64,
     /// The synced length of that segment.
     pub(crate) segment_bytes: u64,

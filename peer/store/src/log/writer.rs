@@ -1,4 +1,9 @@
-//! Appends records to a segment. A group of records takes one sync, and one write for each megabyte.
+//! Appends records to a segment. Each `commit` writes one group. It takes one sync, and one write for each
+//! megabyte.
+//!
+//! A certificate or a signature end goes into a shared frame, which is repeated a few times against damage.
+//! Transactions refer to it by its *name*, the offset of its first copy. A large body is split into frames
+//! called *pieces*, which precede its transaction's record.
 
 use bytes::Bytes;
 use foldhash::HashMap;
@@ -230,7 +235,6 @@ impl SegmentWriter {
         name
     }
 
-    /// Appends a copy of a shared frame.
     fn append_shared(&mut self, kind: Kind, name: u32, shared: &[u8]) {
         self.append_frame(kind, |content| {
             content.extend(name.to_le_bytes());

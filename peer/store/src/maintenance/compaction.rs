@@ -149,8 +149,12 @@ impl Compactor {
         Ok(waiting.into_iter().map(|(due, _)| due).find(|due| *due > now))
     }
 
-    /// Finds the segments that are worth compacting. Returns each one's due time and index in `segments`, the
-    /// earliest first.
+    /// Finds the segments that are worth compacting: those with removed bytes, damage, several files or many
+    /// obsolete bytes. Returns each one's due time and index in `segments`, the earliest first.
+    ///
+    /// A segment waits in proportion to its needed bytes. It is due at once if it is damaged, if
+    /// `compacts_all` is set, or if the disk is full or nearly full and the rewrite frees enough for what it
+    /// copies.
     fn schedule(
         &mut self,
         shared: &Shared,

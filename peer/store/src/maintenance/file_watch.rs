@@ -1,9 +1,9 @@
 //! Detects files that another program deletes, moves or truncates while the store runs, as a clean-up job for
 //! `*.log` does.
 //!
-//! A deleted file can be read for as long as it is open. The store therefore holds the most important
-//! segments open, and writes a displaced one back by copying it from the open file. `folder` explains held
-//! and displaced files.
+//! A deleted file can be read for as long as it is open. The store therefore *holds* the most important
+//! segments, which means that it keeps them open. A held file is *displaced* if its name is gone or leads to
+//! another file. The store writes a displaced segment back by copying it from the open file.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};

@@ -3,6 +3,9 @@
 //! (`repair`), and restores files that another program has deleted (`file_watch`). One round of this work is
 //! a *pass*.
 //!
+//! It writes two kinds of index, the tables and the lookup. The lookup is written in sorted batches, called
+//! *runs*.
+//!
 //! The process may be killed at any moment. A new file therefore gets its final name only when it is
 //! complete, and the files that it replaces are deleted afterwards.
 

@@ -1,7 +1,7 @@
 //! Reads transactions by id, and finds idempotency keys.
 //!
-//! The lookup gives only a *hint*: the position at which a transaction probably is. Each hint is checked
-//! against the id at that position.
+//! A removal does not update the lookup, so the lookup gives only a *hint*: the position at which a
+//! transaction probably is. Each hint is checked against the id there.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,8 +24,7 @@ fn read_held(shared: &Shared, id: &TxId) -> Result<Option<Transaction>, StoreErr
     found.read()
 }
 
-/// Like [`read_held`], but fails instead of returning `None` if the disk has lost the transaction and it is
-/// still missing.
+/// Like [`read_held`], but fails instead of returning `None` if the transaction is missing.
 pub(crate) fn read_transaction(shared: &Shared, id: &TxId) -> Result<Option<Transaction>, StoreError> {
     let found = read_held(shared, id)?;
     let lost_at = found.is_none().then(|| shared.contents.lock().state.losses.position_of(id)).flatten();
@@ -133,7 +132,7 @@ pub(crate) fn find_ids_with_prefix(shared: &Shared, prefix: &[u8]) -> Result<Vec
 pub(crate) fn find_idempotency_key(shared: &Shared, key: &str) -> Result<Option<TxId>, StoreError> {
     let found = shared.lookup().find_key(&digest_key(key), Search::All)?;
     let Some(key) = found.filter(|key| key.accepted >= shared.keys_from()) else { return Ok(None) };
-    // The key of a lost transaction no longer counts, so that a retry submits it again.
+    // If the disk has lost the transaction and it is not back, ignore the key: a retry then submits it again.
     let was_lost = shared.contents.lock().state.positions.lost.contains(key.position);
     Ok((!was_lost || shared.find(&key.id, Search::All)?.is_some()).then_some(key.id))
 }

@@ -89,8 +89,10 @@ pub(crate) fn read_items(shared: &Shared, position: u64, limit: usize) -> Result
 }
 
 /// Reads at most `limit` transactions that may match `filter`, after `position` and up to `end_max`. With
-/// `with_numbers`, also returns the sequence numbers of the skipped transactions. Returns `None` if fewer
-/// than `limit` positions can be covered; the caller then reads without a filter.
+/// `with_numbers`, also returns the sequence numbers of the skipped transactions.
+///
+/// The result cannot describe gaps, so the read ends before any gap that may concern the reader. Returns
+/// `None` if that leaves fewer than `limit` positions; the caller then reads without a filter.
 pub(crate) fn read_filtered(
     shared: &Shared,
     position: u64,

@@ -106,8 +106,9 @@ pub(crate) fn read_highest(
     let mut highest = HighestNumbers { by_stream: BTreeMap::new(), limit };
     for range in removed.iter() {
         let (first_position, last_position) = range.positions;
-        // A range has no holes, so one that extends beyond `position` hides no missed number. But after a
-        // range that ends by `last_unnumbered`, a higher number may be gone without a record.
+        // A range that extends beyond `position` counts in full: its numbers are consecutive, so none of them
+        // was missed. A range that ends by `last_unnumbered` is ignored, because a higher number of its
+        // stream may be gone without a record.
         if first_position <= position && last_position > last_unnumbered {
             highest
                 .raise(range.stream, DatedNumber { sequence: range.numbers.1, published: range.published });

@@ -112,12 +112,16 @@ pub(crate) fn read_last_numbers(
     Ok(valid.collect())
 }
 
-/// Counts what a cursor has not acknowledged yet; `CursorLag` describes the results. `None`: there is no such
-/// cursor.
+/// Says how far a cursor lags under the filter of its last subscriber. `None`: there is no such cursor.
 ///
-/// The counts are for the filter of the cursor's last subscriber. A transaction that the cursor has passed
-/// under an earlier filter is not delivered again. It therefore counts as `ahead` instead of `behind`, and
-/// its removal is no gap.
+/// A cursor has acknowledged every position up to `cursor.position`, and some later ones out of order. If it
+/// has acknowledged 1 to 10 and 13, and the store holds 1 to 15, then `ahead` is 1, and `behind` is 4 if the
+/// filter matches them all. `has_gap` says that the oldest unacknowledged transactions are gone, and that the
+/// filter may have matched one of them.
+///
+/// An *earlier track* is the cursor's progress under a previous filter. A transaction that such a track has
+/// passed is not delivered again. It therefore counts as `ahead` instead of `behind`, and its removal is no
+/// gap.
 pub(crate) fn read_cursor_lag(shared: &Shared, name: &str) -> Result<Option<CursorLag>, StoreError> {
     let contents = shared.contents.lock();
     let state = &contents.state;
@@ -125,8 +129,8 @@ pub(crate) fn read_cursor_lag(shared: &Shared, name: &str) -> Result<Option<Curs
     let Some(cursor) = state.cursors.current_state(name) else { return Ok(None) };
     let filter = state.cursors.get(name).and_then(|cursor| cursor.filter.clone()).unwrap_or_default();
     let earlier = state.cursors.earlier_tracks(name);
-    // Whether a transaction that the cursor has not acknowledged is gone from the beginning of the log. That
-    // is a gap only if the subscriber may have wanted the transaction, which `has_gap` checks below.
+    // Whether an unacknowledged transaction before the oldest held one is gone, be it through retention or
+    // damage. That is a gap only if the subscriber may have wanted it, which `has_gap` checks below.
     let has_lost = positions.count_unacknowledged(&cursor, positions.before_oldest()) > 0;
     let ahead: u64 =
         cursor.ahead.iter().map(|(from, to)| positions.held.range_cardinality(*from..=*to)).sum();
@@ -141,7 +145,8 @@ pub(crate) fn read_cursor_lag(shared: &Shared, name: &str) -> Result<Option<Curs
     let is_unfiltered = filter.matches_all() && earlier.is_empty();
     let has_gap =
         has_lost && (is_unfiltered || state.may_have_removed_except(cursor.position + 1, &filter, is_passed));
-    // If the filter selects everything and no earlier track has passed an unread position, counting the held
+    // `lacks` returns the unacknowledged parts of a run, so `is_passed_earlier` is true if an earlier track
+    // has acknowledged any position in the run. Without such a run and without a filter, counting the held
     // positions is enough. Otherwise each transaction must be matched against the filters, in the index.
     let unread = cursor.lacks((cursor.position.saturating_add(1), positions.head));
     let is_passed_earlier = |&run| earlier.iter().any(|track: &EarlierTrack| track.state.lacks(run) != [run]);
@@ -226,7 +231,7 @@ pub(crate) fn visit_open_registers_of(
     if removed.iter().try_for_each(|name| visit(name)).is_break() {
         return Ok(());
     }
-    // In each table, the labels of open registers come before those of private ones.
+    // A segment's index table lists the labels of open registers before those of private ones.
     for table in view.parts().iter().rev().map(|part| part.table()) {
         for label in
             table.label_rows(0..table.private_labels()?.start)?.iter().filter(|label| label.origin == origin)

@@ -13,7 +13,8 @@ pub(crate) const FORMAT: u64 = 7;
 /// The format is stored in the name of an empty file, where a flipped bit in a file's content cannot change
 /// it.
 pub(crate) const FORMAT_PREFIX: &str = "format-";
-/// The name of the lookup's folder ends in a number, which rises when the lookup is rebuilt.
+/// Begins the folder name of the lookup. The name ends in a number, which rises when a running store rebuilds
+/// the lookup.
 pub(crate) const LOOKUP_PREFIX: &str = "lookup-";
 
 pub(crate) struct Listing {
@@ -22,14 +23,15 @@ pub(crate) struct Listing {
     pub(crate) store: u64,
     /// The segments, each with its length in bytes.
     pub(crate) segments: BTreeMap<FileName, u64>,
+    /// The index files of the sealed segments.
     pub(crate) tables: BTreeSet<FileName>,
     pub(crate) snapshots: BTreeSet<FileName>,
+    /// The files that repeat the state changes and transaction ids of the newest segments, in case of damage.
     pub(crate) outlines: BTreeSet<FileName>,
     /// The size of all snapshot files together.
     pub(crate) snapshot_bytes: u64,
-    /// `None`: the file is missing or damaged.
+    /// Where the log ends, according to the file `tail`. `None`: that file is missing or damaged.
     pub(crate) tail: Option<Tail>,
-    /// The numbers of the lookup's folders.
     pub(crate) lookups: BTreeSet<u64>,
     /// Files whose writing was interrupted.
     pub(crate) unfinished: Vec<String>,

@@ -1,6 +1,8 @@
-//! Fills the lookup from the indices of the segments. A start uses this to add what the lookup had not
-//! written to disk yet, and a repair uses it to rebuild the lookup. A run here is a sorted batch of the
-//! lookup's entries (see `index::lookup`).
+//! Fills the lookup from the segments' own indices. A start adds what the lookup had not written to disk yet,
+//! and a repair rebuilds all of it.
+//!
+//! The lookup collects entries in memory, and writes them to disk in sorted batches, called *runs*. It
+//! *covers* a segment once that segment's entries are on disk.
 
 use std::path::PathBuf;
 

@@ -1,7 +1,7 @@
 //! Loads a store from its folder at startup, and detects lost transactions.
 //!
-//! Loading reads the last snapshot, opens the tables of the segments before it, and replays the records of
-//! the segments after it.
+//! Loading reads the last snapshot. For each segment before it, loading opens only the table. The records of
+//! the later segments are replayed.
 //!
 //! The state lists the positions that should have a transaction, and the tables list the positions that have
 //! a record. A position without a record is lost. This one comparison detects a flipped bit, a truncated file
@@ -154,7 +154,7 @@ pub(crate) fn load(folder: &Arc<Folder>, listing: &Listing, rescan: &Rescan) -> 
     })
 }
 
-/// Reads the ids of lost transactions from the outlines, and from the tables whose segments are gone.
+/// Reads the ids of lost transactions from the tables whose segments are gone, and from the outlines.
 fn find_lost_ids(folder: &Arc<Folder>, listing: &Listing, lost: &RoaringTreemap, findings: &mut Findings) {
     for item in listing.outlines.iter().flat_map(|name| Outline::read(folder, *name, u64::MAX).items) {
         if let Some(id) = item.transaction_id().filter(|_| lost.contains(item.position)) {

@@ -1,11 +1,11 @@
 //! Replays the records after the last snapshot to rebuild the store's state, and works out which records are
 //! missing.
 //!
-//! Damaged records are taken from the segment's outline (see `log::outline`). Without an outline, the lost
-//! transactions can still be counted, because positions are consecutive between two starts of the peer. If
-//! position 7 is followed by damage and then by position 10, the damaged bytes held 8 and 9. For the end of
-//! the log, the file `tail` gives the last position. Such positions are *claimed*: they are noted as held,
-//! and the caller finds them lost because no segment has their records.
+//! Damaged records are taken from the segment's outline. Without an outline, the lost transactions can still
+//! be counted, because positions are consecutive between two starts of the peer. If position 7 is followed by
+//! damage and then by position 10, the damaged bytes held 8 and 9. For the end of the log, the file `tail`
+//! gives the last position. Such positions are *claimed*: they are noted as held, and the caller finds them
+//! lost because no segment has their records.
 //!
 //! In the findings, `FaultKind::Envelope` stands for the records of transactions, `Journal` for the end of
 //! the log, and `Database` for the snapshot.

@@ -24,8 +24,8 @@ pub(crate) struct ScannedSegment {
     pub(crate) intact_bytes: u64,
     /// The offsets of the pages that the disk failed to read.
     pub(crate) unreadable_pages: BTreeSet<u64>,
-    /// For each shared frame whose first copy is damaged, maps that copy's offset to the offset of an intact
-    /// copy.
+    /// A certificate or signature end that transactions share is stored several times in the segment. If its
+    /// first copy is damaged, this maps that copy's offset to the offset of an intact copy.
     pub(crate) substitutes: BTreeMap<u32, u32>,
 }
 

@@ -66,7 +66,7 @@ pub(crate) fn read_state(position: u64, bounds: &[u64]) -> CursorState {
     state
 }
 
-/// The record of a replica's update, and of how far its tracks are exported.
+/// The record of a replica's update.
 pub(crate) fn to_replica_record(
     name: &str,
     update: &CursorReplica,
@@ -109,7 +109,6 @@ impl Cursors {
         self.by_name.len()
     }
 
-    /// All cursors, by name.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&String, &Cursor)> {
         self.by_name.iter()
     }

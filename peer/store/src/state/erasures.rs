@@ -17,8 +17,7 @@ use crate::types::StoredErasure;
 #[derive(Default)]
 pub(crate) struct Erasures {
     all: Vec<StoredErasure>,
-    /// The register and the mark (a number that identifies an erasure) of each entry in `all`, to detect
-    /// duplicates.
+    /// The register and the mark of each entry in `all`, to detect duplicates.
     marks: BTreeSet<(RegisterId, u64)>,
     /// For each erased transaction, the index in `all` of the first erasure that names it.
     by_id: BTreeMap<RegisterId, BTreeMap<TxId, u32>>,

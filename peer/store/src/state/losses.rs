@@ -1,8 +1,10 @@
-//! The missing transactions, which the store remembers across restarts.
+//! The *missing* transactions: those that the disk has lost, and that the store still tries to get back. The
+//! store remembers them across restarts.
 //!
-//! A loss is *settled* when another peer sends the transaction, when it is recovered from a copy of a damaged
-//! segment, or when an administrator accepts the loss. A transaction returns either to its old position or to
-//! a new one (see `damage`).
+//! A loss is *settled*, and the transaction no longer missing, when another peer sends it, when it is
+//! recovered from a copy of a damaged segment, or when an administrator accepts the loss. In the last case
+//! its position stays *lost* (`Positions::lost`), so readers are still told of a gap. A transaction returns
+//! to its old position, or to a new one if a reader may have been told of the gap.
 
 use std::collections::BTreeMap;
 

@@ -185,7 +185,9 @@ impl State {
         self.outbox -= positions;
     }
 
-    /// Takes transactions whose records are damaged or missing out of the store, and counts them as missing.
+    /// Takes transactions whose records are damaged or gone out of the store. They become missing, so the
+    /// store tries to get them back. Their positions become lost, so readers are told of a gap, unless a
+    /// position was already vacated.
     pub(crate) fn lose(&mut self, positions: &RoaringTreemap) {
         self.losses.note_acknowledged(&(positions & &self.positions.held), &self.cursors);
         self.losses.missing |= positions;

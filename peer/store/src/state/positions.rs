@@ -28,10 +28,11 @@ pub(crate) struct Positions {
     /// Empty positions at which a reader misses nothing. The transaction was set aside, or was lost and then
     /// stored again at a new position, or was never acknowledged before a crash.
     pub(crate) vacated: RoaringTreemap,
-    /// Positions whose transactions the disk has lost.
+    /// Positions whose transactions the disk has lost, and which have not been stored again. Unlike in
+    /// `Losses::missing`, a position stays here after an administrator has accepted the loss.
     pub(crate) lost: RoaringTreemap,
-    /// The jump of each start, from the last position assigned before it (the value) to the position before
-    /// its first one (the key). The positions `value + 1..=key` are unassigned.
+    /// The jump of each start. If the last position before a start was 50, and the first after it is 901, the
+    /// key is 900 and the value 50. The positions `value + 1..=key` are unassigned.
     starts: BTreeMap<u64, u64>,
 }
 

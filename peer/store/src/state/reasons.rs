@@ -1,8 +1,8 @@
 //! Tracks which files may contain the *reason* of a parked private transaction: the text that says why a
 //! subscriber failed to process it.
 //!
-//! A reason may quote the transaction's body. When the body is erased, the purge must therefore find every
-//! copy of the reason on the disk, even if the transaction is no longer parked.
+//! A reason may quote the transaction's body. A purge must therefore also find every copy of the reasons of
+//! erased transactions, even if these are no longer parked.
 
 use std::collections::BTreeSet;
 

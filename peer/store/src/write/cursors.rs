@@ -1,8 +1,7 @@
-//! Turns the operations on cursors into the records of a group.
+//! Turns the operations on cursors into log records, and adds them to the group.
 //!
-//! To *export* positions is to add their transactions' sequence numbers to the replica. A replica's
-//! *identity* tells a cursor from others that have had its name: if two cursors have the same name, the
-//! cursor with the greater identity replaces the other cursor.
+//! A replica's *identity* tells a cursor from others that have had its name: the greater identity replaces
+//! the lesser.
 
 use std::sync::Arc;
 

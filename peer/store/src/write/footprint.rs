@@ -1,8 +1,8 @@
-//! The *footprint* of a group: the transactions, cursors, registers and peers that the group writes.
+//! The *footprint* of a group lists the transactions, cursors, registers and peers that the group writes.
 //!
-//! The store's contents show a group's changes only after the sync. Until then, planning a further operation
-//! must consult the footprint. An operation that cannot do that *conflicts* with the group, and begins the
-//! next one.
+//! The store's contents show a group's changes only after the sync. A further change of a cursor can still
+//! join the group, because it reads the cursor's new value from the footprint. Any other operation that may
+//! depend on the group's writes *conflicts* with the group, and begins the next one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,6 +21,7 @@ pub(super) struct Footprint {
     pub(super) cursors: BTreeMap<String, Cursor>,
     /// The cursor replicas that this group changes, with their new values.
     pub(super) replicas: Replicas,
+    /// The idempotency keys that this group stores.
     pub(super) keys: BTreeSet<KeyDigest>,
     pub(super) ids: HashSet<TxId>,
     /// The private registers whose transactions or declarations this group writes.

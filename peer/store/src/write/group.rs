@@ -1,8 +1,9 @@
-//! The group that is being planned. The writer thread collects the records here, together with their effects
-//! on the index, and `publish` applies both after the sync.
+//! A *group* is a batch of write operations that share one append to the log and one sync. To *plan* an
+//! operation is to turn it into records. The writer thread collects those records here, together with their
+//! effects on the index, and `publish` applies both after the sync.
 //!
-//! The operations of a group are planned against the store as it was before the group. In the rare case that
-//! an operation conflicts with the group (see `footprint`), it begins the next group.
+//! Planning sees the store as it was before the group. An operation that depends on the group's writes, such
+//! as a second write of the same transaction, therefore *conflicts* with the group and begins the next one.
 
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::WallTime;

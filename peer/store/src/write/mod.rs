@@ -1,7 +1,7 @@
-//! The writer thread. It takes a group of operations from the queue, refuses those that the disk has no room
-//! for (`admission`), and *plans* the others, which means turning them into records (`plan`, `retention`). It
-//! appends the records with one write and one sync (`appender`), applies them to the store's contents
-//! (`publish`), and only then answers the callers.
+//! The writer thread. It takes a group of operations from the queue. It refuses those that the disk has no
+//! room for (`admission`), and *plans* the others, which means turning them into records (`plan`,
+//! `retention`). It appends the records with one write and one sync (`appender`), applies them to the store's
+//! contents (`publish`), and only then answers the callers.
 //!
 //! Nothing in memory changes before the sync. So a group that fails is simply refused, and the next one finds
 //! the store as it was. The exception is a retention step that removes nothing: it writes no record, and

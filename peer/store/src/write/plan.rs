@@ -1,5 +1,5 @@
-//! Plans an operation: turns it into the records of a group. An operation that is refused or fails adds
-//! nothing to the group.
+//! *Plans* a write operation: turns it into log records, and adds them to the group. An operation that is
+//! refused or fails adds nothing to the group.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -127,6 +127,8 @@ impl Planner<'_> {
         received: WallTime,
     ) -> Planned {
         let id = envelope.id();
+        // An idempotency key's lifetime begins at `accepted`. For a client's key, that is the time of
+        // receipt. A key from another peer may be older, so its time comes from the header (`by_header`).
         let by_header = key_accepted_at(envelope.header(), received);
         let accepted = if source.is_client() { received } else { by_header };
         // A new transaction is nearly always younger than everything in the sealed segments. Its id then
@@ -153,7 +155,7 @@ impl Planner<'_> {
                 if let Err(detail) = check_readable(envelope, body.map(Arc::as_ref)) {
                     return Ok(Err(StoreFault::Failed(detail)));
                 }
-                // A transaction that the disk has lost gets its old position back, if that is still reserved.
+                // A lost transaction gets its old position back, unless a reader may have seen a gap there.
                 let lost_at = returns::find_lost_position(self.shared, &id)?;
                 let (position, moved_from) = returns::choose_position(self.shared, self.group, lost_at);
                 let placement =
@@ -165,8 +167,9 @@ impl Planner<'_> {
                     Transaction { position, envelope, received, body, placement, key },
                     None,
                 );
-                // A peer whose clock is ahead dates the header by the time of other peers. Keys expire by the
-                // local clock, so the key that the transaction's record implies may have expired already.
+                // The transaction's record dates its key at `by_header`. If this peer's clock is ahead, the
+                // header has the earlier time of other peers, and the key would expire too soon by the local
+                // clock. A separate record then gives the key its real time.
                 let is_backdated = accepted.as_unix_ms() - by_header.as_unix_ms() > PUBLISHED_AHEAD_MS_MAX;
                 if let Some(digest) = key.filter(|_| is_backdated) {
                     let key = IdempotencyKey { digest, accepted, id, position };

@@ -1,5 +1,5 @@
-//! Makes a durable group visible: applies its records to the store's state and indices, and wakes the
-//! subscribers.
+//! Makes a group visible once it is durable: applies its records to the store's state and indices, and wakes
+//! the subscribers.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -45,7 +45,7 @@ pub(super) fn publish(shared: &Shared, group: &Group, written: &Written) {
     }
 }
 
-/// Applies the records to the state, the index and the lookup of ids and idempotency keys.
+/// Applies the records to the state, to the open segment's index, and to the lookup.
 fn apply(shared: &Shared, group: &Group, contents: &mut Contents, written: &Written) {
     group.index.unindexed.iter().for_each(|entry| contents.unindex(entry));
     group.index.set_aside.iter().for_each(|entry| contents.index_as_set_aside(entry));

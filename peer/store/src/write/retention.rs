@@ -112,7 +112,8 @@ pub(super) fn plan_floor(shared: &Shared, group: &mut Group) {
 /// The open transactions of one part that retention may remove, the oldest first.
 struct Candidates<'a> {
     part: &'a Part,
-    /// The ranks after `next`, in the order of publication. `None` until the part is first read.
+    /// The rows after `next`, as indices into the part's order by publication time. `None` until the part is
+    /// first read.
     ranks: Option<Range<u32>>,
     /// The oldest remaining candidate.
     next: Option<TableRow>,

@@ -1,7 +1,11 @@
-//! Stores missing transactions when they return: another peer has sent them again, or they were recovered
-//! from a copy of a damaged segment in `damaged/`.
+//! Stores a transaction that the disk has lost when it *returns*: another peer has sent it again, or it was
+//! recovered from a copy of a damaged segment in `damaged/`. Three words describe its old position:
 //!
-//! A transaction returns to its old position while that position is reserved (see `damage`).
+//! - *Missing* (`losses.missing`): until the transaction returns, or an administrator accepts the loss.
+//! - *Lost* (`positions.lost`): until the transaction returns. This mark outlasts an accepted loss, so that
+//!   `store repair` can still recover the transaction. A set-aside transaction never gets this mark.
+//! - *Reserved*: the position is missing, and no reader can have been told of a gap there. Only then does the
+//!   transaction return to it. Otherwise it gets a new position, so that readers past the gap still get it.
 
 use roaring::RoaringTreemap;
 use sorcha_peer_core::register::TransactionNumber;
@@ -22,7 +26,8 @@ pub(super) fn find_lost_position(shared: &Shared, id: &TxId) -> Result<Option<u6
         return Ok(known);
     }
     drop(contents);
-    // The lookup may still know the transactions of a segment that was lost with its table.
+    // The list of losses may lack the id, as when a segment was lost together with its index file. The
+    // lookup, which is the index from ids to positions, may still have it.
     let hint = shared.lookup().position_of(id, Search::All)?;
     Ok(hint.filter(|position| shared.contents.lock().state.losses.missing.contains(*position)))
 }
@@ -36,8 +41,9 @@ pub(super) fn choose_position(shared: &Shared, group: &Group, lost_at: Option<u6
     }
 }
 
-/// Adds a transaction from a file in `damaged/` to the group, and applies the erasures and register changes
-/// that have arrived since its loss. Returns whether the transaction is added.
+/// Adds a transaction from a file in `damaged/` to the group, with the erasures and register changes since
+/// its loss applied. Returns false instead if the transaction is already stored, is no longer wanted, or
+/// belongs to a private register that this peer has left or does not know.
 pub(super) fn take_back(shared: &Shared, group: &mut Group, found: &Transaction) -> Result<bool, StoreError> {
     let id = found.envelope.id();
     let header = found.envelope.header();
@@ -59,8 +65,8 @@ pub(super) fn take_back(shared: &Shared, group: &mut Group, found: &Transaction)
     let enters_outbox = found.placement.enters_outbox || state.losses.from_outbox.contains(lost_at);
     let has_expired =
         header.private.is_none() && found.envelope.key().published < state.floor && !enters_outbox;
-    // A transaction that no longer counts as missing returns only if its position is still marked as lost,
-    // and the transaction has not expired.
+    // A missing transaction is always wanted. After an accepted loss, it is wanted only if its position is
+    // still marked as lost, and it has not expired.
     if !is_missing && (has_expired || !state.positions.lost.contains(lost_at)) {
         return Ok(false);
     }

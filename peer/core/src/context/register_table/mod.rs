@@ -146,7 +146,6 @@ impl RegisterTable {
         register.conflict.is_some() || register.shared_since_unix_ms.is_some_and(is_cut_off)
     }
 
-    /// All registers, by id.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&RegisterId, &Register)> {
         self.by_id.iter()
     }
@@ -263,7 +262,9 @@ impl RegisterTable {
         RegisterUpdate { id, participation, declarations, bases, reports, last_valid, ignored_expiry }
     }
 
-    /// Merges a verified declaration into the table. Returns `Ok(None)` if it was already known.
+    /// Merges a verified declaration into the table. Returns `Ok(None)` if it was already known. `provenance`
+    /// says on whose word the declaration is accepted; `Administrator` means that the administrator consents
+    /// to it.
     pub(crate) fn admit(
         &mut self,
         signed: Arc<SignedDeclaration>,
@@ -304,8 +305,8 @@ impl RegisterTable {
         Ok(Some(Admitted { removed: removed.copied().collect(), replaced: None }))
     }
 
-    /// Admits the declaration of a register that is not in the table. It may replace a register of the same
-    /// name.
+    /// Admits the declaration of a register that is not in the table, if it lists this peer as a member. If
+    /// the table has another register of the same name, the new one either replaces it or is refused.
     fn admit_first(
         &mut self,
         signed: Arc<SignedDeclaration>,

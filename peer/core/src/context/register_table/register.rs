@@ -1,7 +1,14 @@
 //! What this peer knows of one private register: its declarations, and the facts that follow from them.
 //!
 //! The declarations are kept encoded, and decoded on demand. The facts that every transaction needs, such as
-//! the members and the retention, are fields.
+//! the members and the retention, are fields. Three rare situations add more:
+//!
+//! - A writer was removed. Until an owner signs its cutoff, the members' `reports` say which of its
+//!   transactions are valid.
+//! - All owners are lost, and another member claims the ownership. The claim waits in `claims` until this
+//!   peer's administrator consents.
+//! - Two peers have independently created registers of one name. This peer follows one, and remembers the
+//!   other as a `conflict`.
 
 use std::sync::Arc;
 
@@ -16,7 +23,7 @@ use crate::retention::DeclaredRetention;
 use crate::types::{PeerId, Time};
 
 /// Most peers whose claims to one register are remembered. A further claim replaces the oldest. Guess: each
-/// side of a split makes one claim.
+/// side of a partition makes one claim.
 const CLAIMS_MAX: usize = 4;
 
 /// The members of a register, sorted by id. Registers with the same members share one allocation.
@@ -28,6 +35,7 @@ pub(super) struct EncodedDeclaration {
     pub(super) signed: Bytes,
     pub(super) signature: Bytes,
     pub(super) certificate: Bytes,
+    /// Why this peer has accepted it, which decides how much it counts once its signer is removed.
     pub(super) basis: Basis,
 }
 
@@ -37,8 +45,8 @@ pub(crate) struct NameConflict {
     /// The declaration that was offered last.
     pub(crate) offered: Arc<SignedDeclaration>,
     pub(crate) signer: Arc<str>,
-    /// When the conflict ends. `None`: the other register was offered since the last
-    /// `RegisterTable::expire_conflicts`.
+    /// When the conflict is forgotten, unless the other register is offered again. `None`: it has just been
+    /// offered, and the next periodic check sets the time.
     pub(super) ends: Option<Time>,
 }
 
@@ -52,7 +60,6 @@ pub(crate) struct Register {
     pub(crate) is_of_operator: bool,
     /// When this peer was last made a member, if the declaration lists other members too.
     pub(crate) shared_since_unix_ms: Option<u64>,
-    /// Whether this peer is an owner.
     pub(crate) is_owner: bool,
     /// False after owners have removed each other.
     pub(crate) has_owner: bool,
@@ -129,6 +136,7 @@ impl Register {
 
     pub(super) fn set_removals(&mut self, removals: &PendingRemovals, declaration: &Declaration) {
         self.reports = removals.encode(declaration);
+        // Without reports, `last_valid` already has the numbers of the declaration.
         if !self.reports.is_empty() {
             self.last_valid =
                 numbers_by_origin(declaration, |peer| removals.last_valid(declaration, peer)).into();
@@ -163,8 +171,9 @@ impl Register {
             .is_some_and(|other| created(&other.offered.declaration) < created(&self.declaration()))
     }
 
-    /// Whether a submission at the peer `me` may be meant for the other register of a name conflict. It is
-    /// not if that peer has created or chosen this register, or if this one came first and is in use.
+    /// Whether a submission at the peer `me` may be meant for the other register of a name conflict, and so
+    /// must be refused. There is no doubt if that peer has created or chosen this register, or if this
+    /// register has transactions and the other one is not older.
     pub(crate) fn is_ambiguous(&self, me: &str) -> bool {
         self.conflict.is_some()
             && !self.is_chosen

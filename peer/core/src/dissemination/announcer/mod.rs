@@ -1,10 +1,10 @@
 //! Announces stored transactions, so that a peer that missed the push can fetch them
 //! (docs/internals/dissemination.md). Owns `Timer::Announce`.
 //!
-//! A whole row can miss a push, so most announcements go to other rows, in waves of a few links each (see
-//! `queue.rs`). While the peer is calm (see `LossEstimate::is_calm`), it uses the cheaper announcements of
-//! `sparse.rs`. `sites.rs` adds the announcements between sites. The transactions of a private register are
-//! announced only to its members.
+//! A whole row can miss a push, so most announcements go to other rows, in *waves*: on a few links at once,
+//! and on further links a little later. A peer that has missed no push for a while is *calm*, and sends fewer
+//! announcements, which are not acknowledged (*sparse* ones). `sites.rs` adds the announcements between
+//! sites. The transactions of a private register are announced only to its members.
 
 mod queue;
 mod sites;
@@ -56,7 +56,12 @@ impl Announcer {
         self.queue.size()
     }
 
-    /// Announces a stored transaction to a few links, in other rows if there is more than one row.
+    /// Announces a received transaction that is now stored. A private transaction is announced to members. An
+    /// open one is announced to other sites and within this peer's row, and then in one of three ways:
+    ///
+    /// - If it came along the grid and may be announced sparsely, only a head announces it to other rows.
+    /// - Without a grid and with little loss, it is announced to the two peers with the next ids.
+    /// - Otherwise it is announced in waves.
     pub(crate) fn announce(&mut self, incoming: &Incoming, misses: &LossEstimate, net: &mut Network<'_>) {
         let envelope = &incoming.push.envelope;
         let id = envelope.id();

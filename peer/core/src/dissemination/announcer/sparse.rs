@@ -1,5 +1,6 @@
-//! Sparse announcements: the cheaper way to announce a small transaction while this peer is calm (see
-//! `LossEstimate::is_calm`). Called by `Announcer` (docs/internals/dissemination.md).
+//! Sparse announcements: the cheaper way to announce a small transaction while this peer is *calm*, which
+//! means that its recent pushes have all arrived and its links are steady. They go to few peers and are not
+//! acknowledged. Called by `Announcer` (docs/internals/dissemination.md).
 //!
 //! Only the heads announce to other rows. Each peer also announces to its *successor*, the peer with the next
 //! id in its row.

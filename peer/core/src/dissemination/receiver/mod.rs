@@ -48,7 +48,13 @@ pub(crate) struct Receiver {
 
 impl Receiver {
     /// Handles a push that arrived as frame `sequence` of a link. `is_wanted`: whether reconciliation has
-    /// found a transaction missing.
+    /// found a transaction missing. The first case that applies decides:
+    ///
+    /// 1. The push is invalid, older than the floor, or was refused recently: it is dropped.
+    /// 2. The transaction is stored: the push is acknowledged, and relayed if that is still to be done.
+    /// 3. Another copy is arriving: the two are merged.
+    /// 4. The certificate is unknown: the transaction is fetched again with its full certificate.
+    /// 5. Otherwise the transaction is admitted.
     pub(crate) fn receive(
         &mut self,
         (link, sequence): (LinkId, u64),

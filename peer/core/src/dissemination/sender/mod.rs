@@ -258,8 +258,8 @@ impl Sender {
         }
     }
 
-    /// Replaces the heads that have not acknowledged a push in time, and continues bulk transfers. Returns the
-    /// pushes that a hub was to spread and has not acknowledged, each with the link to that hub.
+    /// Replaces the heads that have not acknowledged a push in time, and continues bulk transfers. Returns
+    /// the pushes that a hub was to spread and has not acknowledged, each with the link to that hub.
     pub(crate) fn handle_overdue(
         &mut self,
         tables: &mut Tables<'_>,

@@ -4,7 +4,8 @@
 //! allows, and `loaded` sends each result. Transactions of a private register are revealed only to its
 //! members.
 //!
-//! `links/budget.rs` has the queues and their items, and `links/backlog_queue.rs` the backlog of a link.
+//! A link's backlog is sent last. It has the pages of transactions that the remote peer is downloading, and
+//! the pushes that were deferred because the line was full.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -33,7 +34,6 @@ pub(super) fn push_bytes(envelope: &Envelope, body: Option<&Payload>) -> u32 {
     (FRAME_OVERHEAD_BYTES + envelope.signed().len() + body.map_or(0, Payload::carried_len)) as u32
 }
 
-/// The fields of a `Fetch` message.
 #[derive(Debug)]
 pub(crate) struct FetchRequest<'a> {
     pub(crate) ids: Vec<TxId>,
@@ -52,7 +52,6 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Serves a fetch of transactions by id or short id.
     pub(crate) fn serve_fetch(
         &mut self,
         link: LinkId,
@@ -230,7 +229,9 @@ impl Server {
     }
 }
 
-/// Sends a requested item, or `Unavailable` if it was not found.
+/// Sends what the store has `found` for an item. The item counts as not found if the remote peer may not know
+/// of it, or if it is a chunk of an erased body. An item that is not found is answered with `Unavailable`,
+/// but only if the remote peer has requested it by its full id.
 fn send_item(
     link: LinkId,
     item: Item,
@@ -337,7 +338,7 @@ fn track_sent_frame(link: LinkId, item: Item, bytes: u32, is_own: bool, net: &mu
     }
 }
 
-/// Sends a probe (see `links/budget.rs`) if one is due.
+/// Sends a *probe* if one is due: a ping behind the bulk data, whose delay resizes the send windows.
 fn send_probe_if_due(link: LinkId, net: &mut Network<'_>) {
     let now = net.ctx.now.time;
     if net.links.probe(link, now) {

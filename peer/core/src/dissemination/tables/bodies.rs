@@ -28,7 +28,6 @@ const TRANSFERS_MAX: usize = 2048;
 /// bodies no peer has, and headers are relayed before that is known.
 const TRANSFERS_PER_ORIGIN_MAX: usize = TRANSFERS_MAX / 2;
 
-/// The result of receiving a chunk.
 #[derive(Debug)]
 pub(crate) enum ChunkOutcome {
     /// The body has no active transfer, the sender is not a known holder, or the chunk is a duplicate.

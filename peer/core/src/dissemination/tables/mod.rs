@@ -51,7 +51,6 @@ pub(crate) struct Tables<'a> {
     pub(crate) seen: &'a mut RecentTransactions,
     /// The transactions that are arriving and not durable yet.
     pub(crate) intake: &'a mut Intake,
-    /// The downloads of large bodies.
     pub(crate) bodies: &'a mut Bodies,
     /// The estimate of how many pushes are lost.
     pub(crate) misses: &'a mut LossEstimate,

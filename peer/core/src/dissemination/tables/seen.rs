@@ -63,7 +63,6 @@ pub(crate) enum TransactionStatus {
     Pending,
     /// Durable here.
     Held,
-    /// Refused recently.
     Refused,
 }
 
@@ -270,7 +269,6 @@ impl RecentTransactions {
         index.get(&short).copied()
     }
 
-    /// Salts that are indexed.
     pub(crate) fn salts(&self) -> impl Iterator<Item = u64> {
         self.short.iter().map(|(salt, _)| *salt)
     }

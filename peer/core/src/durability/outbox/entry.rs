@@ -1,4 +1,6 @@
-//! One entry of the outbox. `outbox.rs` explains when a transaction is *copied*, *denied* or *returned*.
+//! One entry of the outbox, and the rules for when its transaction is undeliverable or worth republishing. A
+//! peer *denies* a transaction if it is asked about it and does not report holding it. A transaction is
+//! *returned* if the store has put it back in the outbox, because this peer was removed as a writer.
 
 use std::time::Duration;
 

@@ -34,7 +34,6 @@ pub(super) enum PageStep {
     Finish,
 }
 
-/// The check of one page.
 #[derive(Debug)]
 pub(super) struct Page {
     /// In the order of publication.
@@ -78,9 +77,12 @@ impl Page {
         }
     }
 
-    /// Takes the next step. While the link `is_busy`, a transaction may merely be queued, so only the first
-    /// question and this peer's own transactions are sent. `is_own` is true for the transactions that are
-    /// still in this peer's outbox.
+    /// Takes the next step. The order is: ask, send this peer's own transactions, ask until an answer
+    /// confirms nothing new, send the rest, ask in the same way again, finish.
+    ///
+    /// While the link `is_busy`, a transaction may merely be queued, so only the first question and this
+    /// peer's own transactions are sent. `is_own` is true for the transactions that are still in this peer's
+    /// outbox.
     pub(super) fn step(&mut self, is_busy: bool, is_own: impl Fn(&TxId) -> bool, now: Time) -> PageStep {
         if self.unconfirmed.is_empty() {
             return PageStep::Finish;

@@ -17,6 +17,6 @@ pub(crate) struct LinkHubs {
     /// The remote peer is or was a hub of this peer.
     pub(crate) is_own_hub: bool,
     /// One of the two peers is a client of the other now. No other peer makes up for a transaction that is
-    /// lost on such a link, so the sender retries it.
+    /// lost on such a link, so the sender watches each push.
     pub(crate) joins_client_and_hub: bool,
 }

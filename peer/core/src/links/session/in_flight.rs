@@ -34,7 +34,6 @@ const HEAD_TIMEOUTS: u32 = 2;
 /// disk is full, and reconciliation repairs that.
 const WATCH_TIMEOUTS: u32 = 4;
 
-/// The description of a sent frame that is to be watched.
 #[derive(Debug, Default)]
 pub(crate) struct SentFrame {
     pub(crate) bytes: u32,
@@ -187,7 +186,9 @@ impl InFlight {
         self.watched.iter().map(|watched| (watched.sent.at, &watched.frame))
     }
 
-    /// Finds the pushes that need another head, and ends the watch of the frames whose time is up.
+    /// Checks the deadlines of the watched frames. A late push first causes a ping. After `HEAD_TIMEOUTS`, a
+    /// push with `has_substitute` goes to another head. After `WATCH_TIMEOUTS`, any frame counts as lost and
+    /// is no longer watched, but only once a pong has shown that it is not merely queued (`timeouts`).
     pub(super) fn take_overdue(
         &mut self,
         timeouts: &LinkTimeouts,

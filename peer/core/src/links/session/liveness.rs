@@ -44,7 +44,6 @@ pub(super) const UNANSWERED_MIN: u32 = 3;
 pub(crate) enum LivenessVerdict {
     /// There is nothing to do until this time.
     Fine(Time),
-    /// Send a ping now.
     Ping,
     /// The link has been silent for too long, usually three intervals.
     Dead,
@@ -73,7 +72,6 @@ impl Liveness {
         Self { opened_at: now.time, last_received: now, ..Self::default() }
     }
 
-    /// Records that something arrived from the remote peer, which counts as a sign of life.
     pub(crate) fn note_received(&mut self, now: Now) {
         if let Some(quiet) = &mut self.quiet {
             quiet.note_received(self.last_received.time, now.time);
@@ -91,7 +89,11 @@ impl Liveness {
         }
     }
 
-    /// Decides from the link's silence whether to wait, ping or close it.
+    /// Decides whether to wait, ping or close the link. The link is dead after `silence_allowed` without a
+    /// sign of life. After the hello, a ping must be overdue too, because a quiet link is silent on purpose.
+    ///
+    /// Otherwise a ping is due one pause after the last sign of life or ping. It is due earlier if the remote
+    /// peer has owed an acknowledgement for an interval, and at once if a `PingNotice` is urgent.
     pub(crate) fn check(&self, rtt: Rtt, now: Time, interval: Duration) -> LivenessVerdict {
         let last_received = self.last_received.time;
         let patience = silence_allowed(rtt, interval);

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use crate::types::Time;
 
-/// Maximum number of requests that an introducer serves on one link in `REQUEST_WINDOW`; it drops further
-/// ones. A request asks for the sender's public address, or to forward a message to another peer. Guess: a
-/// peer has up to two messages forwarded for each link that it opens through NATs, so this is enough for 32
-/// links at once.
+/// Maximum number of requests that this peer serves on one link in `REQUEST_WINDOW`; it drops further ones. A
+/// request asks for the sender's public address, or to forward a message to another peer. Guess: a peer has
+/// up to two messages forwarded for each link that it opens through NATs, so this is enough for 32 links at
+/// once.
 const REQUESTS_MAX: u8 = 64;
 const REQUEST_WINDOW: Duration = Duration::from_secs(2);
 

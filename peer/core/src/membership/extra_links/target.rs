@@ -1,8 +1,7 @@
 //! Decides when and how to dial one target of `ExtraLinks`.
 //!
-//! A target is dialled at one of its addresses, or through a *relay*, a peer that is linked to both. The two
-//! ways alternate. A *stopgap* link is relayed, or is a shortcut. It is replaced if the target has an
-//! address.
+//! A target is dialled at one of its addresses, or through a relay. The two ways alternate. A *stopgap* link
+//! is relayed, or is a shortcut. It is replaced if the target has an address.
 
 use std::time::Duration;
 

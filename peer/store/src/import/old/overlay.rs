@@ -23,7 +23,6 @@ struct State {
     length: u64,
     /// Where the data of the real file ends. Unwritten bytes after this offset read as zeros.
     file_end: u64,
-    /// Written blocks by their index.
     blocks: BTreeMap<u64, Vec<u8>>,
 }
 

@@ -1,9 +1,7 @@
 //! The files and tables of formats 3 to 6, as far as an import reads them. Format 3 lacks the tables of
 //! private registers, and format 4 lacks [`NEW_IDS`].
 //!
-//! A *position* is a transaction's number in the order of arrival. A *start* is one run of the peer, and its
-//! *incarnation* is the number of that run. A private transaction is *set aside* (hidden) while its register
-//! does not allow it.
+//! A *start* is one run of the peer.
 
 use redb::{Key, ReadOnlyTable, ReadTransaction, TableDefinition, TableError, Value};
 

@@ -1,8 +1,5 @@
 //! Reads the state of an old store (formats 3 to 6): everything in its redb database except the transactions
 //! and idempotency keys. A damaged table is read as far as possible, and the damage is reported.
-//!
-//! A private transaction is *set aside* (hidden) while its register does not allow it, and its position is
-//! then *vacated*. The *outbox* lists the transactions that no other peer is known to hold.
 
 use std::collections::BTreeSet;
 

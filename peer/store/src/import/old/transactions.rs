@@ -1,6 +1,5 @@
 //! Reads the transactions of a store of the old formats 3 to 6 (a redb database) in the order of their
-//! positions. This includes those that are *set aside*: hidden, because their private register does not allow
-//! them.
+//! positions. This includes those that are set aside.
 //!
 //! An intact store is read by iterating over its `log` table. From the first damage on, the reader tries each
 //! position separately, so that an unreadable page costs only the transactions on it. It learns the positions
@@ -103,6 +102,9 @@ impl<'a> Reader<'a> {
     }
 
     /// Visits the transactions after a point in a damaged store, and reports those that cannot be read.
+    ///
+    /// A position has two sources: its row in the tables, and the raw `pages`, which also show outdated rows.
+    /// A transaction whose id is indexed at that position is preferred, and otherwise the tables are.
     pub(super) fn visit_damaged(
         &mut self,
         ReadPoint { after, mut count }: ReadPoint,
@@ -162,6 +164,7 @@ impl<'a> Reader<'a> {
             if envelope.header().private.is_some() {
                 placement.moved_from = private_positions.insert(envelope.id(), position);
             } else if !is_known && envelope.key().published.as_unix_ms() < self.state.summary.floor_unix_ms {
+                // Retention has removed it. The floor says nothing of private registers.
                 continue;
             }
             // `true`: damage has been found.
