@@ -4,6 +4,9 @@
 //! A transition has up to three steps: it finds the start position, writes the change, and waits until
 //! another keeper has stored it. After a takeover from a running keeper, a subscription also waits for that
 //! keeper's last acknowledgements.
+//!
+//! The store merges a change into the replica if both have the same *identity*, which tells cursors of one
+//! name apart. A change with a greater identity replaces the cursor, and one with a lesser is ignored.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -114,9 +117,10 @@ impl Transition {
         };
         let report_wait = match &goal {
             Goal::Subscribe(subscription, _) => {
-                // If a live keeper has the claim and the subscriber has not asked for a takeover, that keeper
-                // is no member of the subscriber's private registers. It may still have acknowledgements to
-                // report.
+                // The service has already redirected the subscriber to a live keeper with the claim, if that
+                // keeper can serve it (`check_route` in `service.rs`). So unless the subscriber has asked for
+                // a takeover, a live keeper that has the claim now is no member of the subscriber's private
+                // registers. It may still have acknowledgements to report.
                 let replaces_outsider = !subscription.takes_over && keeper.is_served_elsewhere(cx, name);
                 keeper.takeovers.find_wait(name, replaces_outsider)
             }
@@ -170,7 +174,8 @@ impl Transition {
             }
             Goal::Move(start) => self.plan_move(cx, keeper, *start, position.unwrap_or(0)),
             Goal::Delete => {
-                // The store replaces only a cursor that has a replica.
+                // The store replaces a cursor when the identity of its replica changes. A cursor without a
+                // replica has no identity to compare, so it is deleted explicitly.
                 if known.is_none() {
                     self.writes.push_back(CursorWrite::Delete);
                 }
@@ -183,7 +188,9 @@ impl Transition {
         Ok(())
     }
 
-    /// Plans the write that stores the start of an older cursor, if it lacks one (see `lacks_start`).
+    /// Plans the write that stores the start of an older cursor, if it lacks one (see `lacks_start`). The
+    /// track `TrackId::START` holds what lies before the cursor's start, and counts for every filter.
+    /// `TrackId::FIRST` is the track of the cursor's first filter.
     fn plan_former_start(&mut self, cx: &Context<'_>, position: u64) {
         let cursor = cx.store.replicated_cursor(&self.name);
         let Some(cursor) = cursor.filter(|cursor| lacks_start(&self.name, cursor)) else { return };
@@ -225,8 +232,9 @@ impl Transition {
         let history = self.adopt_filter(cx, keeper, &replica, &filter.selection);
         let mut change = self.change_track(cx, history, &filter.selection);
         if change.track != TrackId::FIRST {
-            // A keeper learns from these numbers that the track exists, even if the filter is too long to be
-            // sent.
+            // Start times are stored as sequence numbers of a reserved stream, so that they are sent and
+            // merged like progress (`start_times.rs`). A keeper learns from these numbers that the track
+            // exists, even if the filter is too long to be sent.
             change.update.add_numbers(change.track, &copy_start_times(&replica));
         }
         if let Some(NewCursor { start, position }) = new {
@@ -289,7 +297,7 @@ impl Transition {
         if history.uses.is_empty() {
             if replica.further.keys().any(|track| *track != TrackId::START) {
                 // The filter has changed, but no keeper could send the filters. So the first track is of
-                // an unknown filter, and counts for no transaction.
+                // an unknown filter. It gets `Selection::default()`, which selects no transaction.
                 history.adopt(&Selection::default(), author, cx.now.wall);
             } else if let Some((stored, _)) = cx.store.cursor_filter(&self.name) {
                 history.adopt(&stored, author, cx.now.wall);
@@ -320,7 +328,8 @@ impl Transition {
             record_start(cx.store, cx.now.wall, keeper.is_caught_up(), to, &mut update);
             self.writes.push_back(CursorChange { start, ..update.into() }.into());
         } else {
-            // The store replaces only a cursor that has a replica.
+            // Without a replica, the store would see no change of identity and keep the old positions. So
+            // this write first makes sure that the old cursor has a replica.
             self.writes.push_back(CursorReplica::empty(old.identity).into());
             let update = CursorReplica { history, parked: old.parked.clone(), ..self.result.clone() };
             self.writes.push_back(CursorChange { start, ..update.into() }.into());

@@ -13,29 +13,27 @@ pub enum Event {
     /// A link completed its handshake.
     LinkReady {
         link: LinkId,
-        /// The remote peer.
         peer: LinkPeer,
         /// Whether this peer dialled the link.
         dialled: bool,
     },
     LinkEnded {
         link: LinkId,
-        /// The remote peer.
         peer: LinkPeer,
-        /// Human-readable reason.
         reason: String,
     },
     DialFailed {
-        /// What was dialled.
         address: Address,
         /// The peer that was expected there; `None` at a bootstrap address.
         peer: Option<PeerId>,
-        /// Number of consecutive failures.
         failures: u32,
         error: DialError,
     },
     /// An attempt to link to a peer through NATs has ended.
-    PunchEnded { peer: PeerId, is_linked: bool },
+    PunchEnded {
+        peer: PeerId,
+        is_linked: bool,
+    },
     /// A peer became known.
     PeerJoined {
         peer: PeerId,
@@ -47,7 +45,6 @@ pub enum Event {
         peer: PeerId,
         /// SPIFFE URI.
         uri: String,
-        /// Human-readable reason.
         reason: String,
         /// The peer fell silent. Otherwise it has left the network, or was evicted from a full member table.
         is_lost: bool,
@@ -59,7 +56,6 @@ pub enum Event {
     },
     /// Two processes run under one identity, this peer's or another's. Repeated periodically.
     DuplicateIdentity {
-        /// The duplicated identity.
         peer: PeerId,
         /// SPIFFE URI.
         uri: String,
@@ -68,17 +64,17 @@ pub enum Event {
     },
     /// The number of rows in the grid has changed.
     RowsChanged {
-        /// Before.
         from: u32,
-        /// Now.
         to: u32,
     },
     /// A transaction submitted to this peer is durable.
-    Accepted { id: TxId, body_bytes: u64 },
+    Accepted {
+        id: TxId,
+        body_bytes: u64,
+    },
     /// A transaction from another peer is durable.
     Received {
         id: TxId,
-        /// The peer that sent it.
         from: PeerId,
         /// Hops from the origin; 0 if it was fetched after an announcement or by reconciliation.
         hops: u32,
@@ -89,13 +85,11 @@ pub enum Event {
     },
     /// A known transaction was received again.
     Duplicate {
-        /// The peer that sent it.
         from: PeerId,
     },
     /// A transaction refers to an unknown certificate and is requested again with the certificate. The sender
     /// is not at fault.
     Unresolved {
-        /// The peer that sent it.
         from: PeerId,
     },
     /// The store has started to fail, or has recovered.
@@ -111,9 +105,7 @@ pub enum Event {
     },
     /// The peer's connectivity state has changed.
     StateChanged {
-        /// Before.
         from: State,
-        /// Now.
         to: State,
     },
     /// A drain is complete: every transaction of this peer is also held by a peer that stays.
@@ -123,14 +115,18 @@ pub enum Event {
         id: TxId,
         /// The signer named in its header.
         origin: PeerId,
-        /// Human-readable reason.
         reason: String,
     },
     /// Quarantined transactions are being verified again.
-    QuarantineReleased { count: usize },
+    QuarantineReleased {
+        count: usize,
+    },
     /// Transactions that were signed outside the validity of their certificate have left the quarantine. They
     /// are lost unless their origin still has them.
-    QuarantineDropped { origin: PeerId, count: usize },
+    QuarantineDropped {
+        origin: PeerId,
+        count: usize,
+    },
     /// An origin has published two transactions under one number; both are held.
     Equivocation {
         /// The origin of both transactions.
@@ -146,7 +142,6 @@ pub enum Event {
     },
     /// A round of reconciliation has ended.
     SyncEnded {
-        /// The remote peer.
         peer: PeerId,
         /// Transactions received in the round.
         received: u64,
@@ -161,11 +156,12 @@ pub enum Event {
     },
     /// This peer republished its own transaction: it was not delivered, and other peers would refuse its age
     /// or its certificate.
-    PublishedAgain { id: TxId },
+    PublishedAgain {
+        id: TxId,
+    },
     /// A received transaction is older than this peer retains. The sender is not at fault: its retention is
     /// longer.
     TooOld {
-        /// The peer that sent it.
         from: PeerId,
     },
     /// A peer or network was banned.
@@ -194,9 +190,7 @@ pub enum Event {
     DeclarationRefused {
         /// The register's full name.
         register: String,
-        /// The peer that sent it.
         from: PeerId,
-        /// Human-readable reason.
         reason: String,
     },
     /// This peer has left, suspended or rejoined a private register.
@@ -219,7 +213,6 @@ pub enum Event {
     ErasureRefused {
         /// The register's full name.
         register: String,
-        /// The peer that sent it.
         from: PeerId,
         /// Human-readable reason.
         reason: String,

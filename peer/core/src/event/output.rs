@@ -28,7 +28,6 @@ pub enum Output {
     /// Put a frame on a link's queue.
     Send {
         link: LinkId,
-        /// The queue to use.
         class: SendPriority,
         /// The frame, which the driver encodes.
         frame: Frame,
@@ -40,7 +39,6 @@ pub enum Output {
     Dial {
         /// Answered by `LinkUp` or `DialFailed`.
         op: OpId,
-        /// The address to dial.
         address: Address,
         /// The peer expected at the address; `None` for a bootstrap address.
         expect: Option<PeerId>,
@@ -49,9 +47,7 @@ pub enum Output {
     DialThrough {
         /// Answered by `LinkUp` or `DialFailed`.
         op: OpId,
-        /// The link to the peer that forwards.
         relay: LinkId,
-        /// The peer to reach.
         peer: PeerId,
     },
     /// Open a link to a neighbour on a LAN. The address may belong to another machine, so a failure is no
@@ -99,7 +95,6 @@ pub enum Output {
     Sign {
         /// Answered by `Signed`.
         op: OpId,
-        /// What to sign.
         header: Header,
     },
     /// Sign this peer's own transaction again with the current certificate, to republish it.
@@ -108,14 +103,12 @@ pub enum Output {
         op: OpId,
         /// The envelope as previously signed.
         envelope: Arc<Envelope>,
-        /// The time of republication.
         at: WallTime,
     },
     /// Encode and sign this peer's record.
     SignRecord {
         /// Answered by `RecordSigned`.
         op: OpId,
-        /// What to sign.
         record: Record,
     },
     /// Look up the transaction that was accepted under this idempotency key.
@@ -128,7 +121,6 @@ pub enum Output {
     Verify {
         /// Answered by `Verified`.
         op: OpId,
-        /// What to check.
         item: Verifiable,
     },
     /// Store a transaction durably. A local submission is also added to the outbox, which retention skips. If
@@ -136,9 +128,7 @@ pub enum Output {
     Persist {
         /// Answered by `Persisted`.
         op: OpId,
-        /// The signed header with its certificate.
         envelope: Arc<Envelope>,
-        /// The whole body.
         body: Arc<Body>,
         /// `Some` if the transaction was submitted to this peer: its idempotency key, which may be empty.
         submitted: Option<String>,
@@ -147,14 +137,12 @@ pub enum Output {
     PersistHeader {
         /// Answered by `Persisted`.
         op: OpId,
-        /// The signed header with its certificate.
         envelope: Arc<Envelope>,
     },
     /// Replace the earlier publication of this transaction, in the outbox too.
     Replace {
         /// Answered by `Persisted`.
         op: OpId,
-        /// The republished envelope.
         envelope: Arc<Envelope>,
     },
     /// Remove these transactions from the outbox, because they are delivered or discarded; not answered.
@@ -171,7 +159,6 @@ pub enum Output {
         /// Answered by `Loaded`.
         op: OpId,
         id: TxId,
-        /// The part to load.
         what: LoadWhat,
     },
     /// Look up which of these transactions the store holds.
@@ -214,7 +201,6 @@ pub enum Output {
     SaveRegister {
         /// Answered by `Persisted`.
         op: OpId,
-        /// What to store.
         update: Arc<RegisterUpdate>,
     },
     /// Read the number of each origin's last transaction in a private register.
@@ -257,44 +243,36 @@ pub enum Output {
         record: Arc<SignedRecord>,
     },
     /// Delete a persisted record; not answered.
-    DeleteRecord {
-        /// The peer whose record to delete.
-        peer: PeerId,
-    },
+    DeleteRecord { peer: PeerId },
     /// Bans have changed: persist all but the configured ones, and refuse connections from banned networks;
     /// not answered.
     SaveBans(Vec<Ban>),
     /// Answer to [`Input::Submit`].
     SubmitReply {
-        /// The submission's token.
         token: u64,
         /// The durably stored transaction, or why it was refused.
         result: Result<Accepted, SubmitRefused>,
     },
     /// Answer to [`Input::AwaitHolders`].
     HoldersReply {
-        /// The request's token.
         token: u64,
         /// How many other peers are known to hold the transaction durably; at most 64 are counted.
         holders: u32,
     },
     /// Answer to [`Input::Declare`], and to the other inputs whose documentation names this output.
     DeclareReply {
-        /// The request's token.
         token: u64,
         /// `Ok` once the change is accepted and durable; otherwise the reason, as a sentence.
         result: Result<(), String>,
     },
     /// Answer to [`Input::Restore`].
     RestoreReply {
-        /// The request's token.
         token: u64,
         /// One for each transaction.
         outcomes: Vec<RestoreOutcome>,
     },
     /// Answer to [`Input::Ping`].
     PingReply {
-        /// The request's token.
         token: u64,
         /// `None`: there is no link, or it ended before the pong arrived.
         rtt: Option<Duration>,
@@ -392,11 +370,7 @@ pub enum SubmitRefused {
     #[error(
         "the body has {bytes} bytes; this peer accepts at most {max}: split it, or raise limits.bodyBytesMax"
     )]
-    BodyTooLarge {
-        /// Length of the submitted body.
-        bytes: u64,
-        max: u64,
-    },
+    BodyTooLarge { bytes: u64, max: u64 },
     /// Register label longer than 128 bytes or with control characters.
     #[error("'{register}' is not a valid register name: use at most 128 bytes without control characters")]
     BadRegister {
@@ -405,18 +379,10 @@ pub enum SubmitRefused {
     },
     /// The idempotency key is longer than 64 bytes.
     #[error("the idempotency key has {bytes} bytes; use at most 64")]
-    BadKey {
-        /// Length of the submitted key.
-        bytes: usize,
-    },
+    BadKey { bytes: usize },
     /// Too many submissions are under way, or too many wait for holders while other peers confirm slowly.
     #[error("{pending} submissions are under way, which is this peer's limit: try again in {} ms", retry_after.as_millis())]
-    Busy {
-        /// Number of pending submissions.
-        pending: usize,
-        /// How long to wait before retrying.
-        retry_after: Duration,
-    },
+    Busy { pending: usize, retry_after: Duration },
     /// The store refused.
     #[error("{0}")]
     Store(StoreFault),
@@ -430,27 +396,18 @@ pub enum SubmitRefused {
     #[error(
         "this peer does not have the member list of the private register '{register}': add the peer to the register, or wait until it has connected to a member. If this is an open register, list it in registers.open"
     )]
-    Undeclared {
-        /// The submitted name.
-        register: String,
-    },
+    Undeclared { register: String },
     /// The caller requires a private register, and this peer knows none of this name.
     #[error(
         "this peer knows no private register '{register}', and the submission must stay private: write the full name, <trust domain>/<name>, add the peer to the register, or wait until it has reached a member"
     )]
-    NotPrivate {
-        /// The submitted name.
-        register: String,
-    },
+    NotPrivate { register: String },
     /// The register is neither private nor listed, see
     /// `registers.onlyListed`.
     #[error(
         "this peer knows no private register '{register}', and accepts only listed open ones (registers.onlyListed): correct the name, or list it in registers.open"
     )]
-    NotListed {
-        /// The submitted label.
-        register: String,
-    },
+    NotListed { register: String },
     /// Two private registers have this name, and the submission may be meant for the one that is ignored.
     #[error(
         "two private registers are named {register}: `sorcha-peer register show {register}` says how to keep the right one"
@@ -474,10 +431,7 @@ pub enum SubmitRefused {
     #[error(
         "this peer does not hold register '{register}': submit at another peer, or add it to registers.hold"
     )]
-    NotHeld {
-        /// The submitted label.
-        register: String,
-    },
+    NotHeld { register: String },
     /// The caller wants more holders than the private register has.
     #[error("ack={wanted} cannot be met: register {register} has {others} members besides this peer")]
     TooFewHolders {

@@ -8,7 +8,11 @@
 //! Each wait has a timeout, because a remote peer may hang, or list transactions that it never sends. If a
 //! later round finds a backlog, this peer no longer counts as caught up.
 //!
-//! A peer is *ahead* if it has listed transactions that are missing here.
+//! A peer is *ahead* if it has listed transactions that are missing here. Such a transaction is *unsettled*
+//! if the round will not bring it, for example because it was not requested. A round is:
+//! - *complete* if its exchange of messages has ended and neither peer has left anything out;
+//! - *clean* if it is complete, nothing is unsettled or still to arrive, and this peer's store works;
+//! - *truncated* if the differences did not fit into its messages, so that more may be missing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -146,6 +150,7 @@ impl CatchUp {
     pub(super) fn skip(&mut self, session: &Session, kind: RegisterKind, links: &Links, ctx: &Context) {
         self.awaited.remove(&(session.peer.id, kind));
         // This peer has nothing to catch up with if no linked peer can hold any of its open registers.
+        // A peer is a *best partner* if it holds all open registers, or if no linked peer does.
         let is_all_there_is =
             session.capabilities.holds.is_partial() && scope::is_best_partner(session, links);
         self.is_caught_up |=
@@ -204,6 +209,7 @@ impl CatchUp {
         let Some(backlog) = round.findings.backlog.take() else { return };
         self.swept.clear();
         self.is_caught_up &= round.is_private();
+        // `backlog` is the range of register ids in which the missing transactions lie.
         for id in round.registers.iter().filter(|id| round.is_private() && backlog.contains(id)) {
             if let Some(register) = ctx.registers.get_mut(id) {
                 register.is_caught_up = false;
@@ -223,9 +229,8 @@ impl CatchUp {
     }
 
     /// Handles the end of a round that this peer has opened, and decides whether this peer has now caught up.
-    /// A round is *clean* if this peer now holds or refuses all that the remote peer held, and its store
-    /// works. A clean round ends the wait for that peer. This peer has caught up after a clean round if it
-    /// waits for no other peer, unless its first dials are still in progress (`is_connecting`).
+    /// A clean round ends the wait for that peer. This peer has caught up after a clean round if it waits for
+    /// no other peer, unless its first dials are still in progress (`is_connecting`).
     pub(crate) fn round_ended(
         &mut self,
         round: &Round,
@@ -244,8 +249,7 @@ impl CatchUp {
         if !self.lags_in(round, ctx) {
             return;
         }
-        // A round whose differences did not fit into its messages may have left missing transactions
-        // unlisted.
+        // A truncated round may have left missing transactions unlisted.
         let may_hide_more = round.findings.is_truncated && !self.swept.contains(&key);
         if is_clean && round.is_sweep_step() {
             self.swept.insert(key);
@@ -266,10 +270,13 @@ impl CatchUp {
                 }
             }
         } else {
+            // A round with a partial peer is not enough while a linked peer holds all open registers.
             let is_best = |session| scope::is_best_partner(session, links);
             self.is_caught_up =
                 is_enough && awaited.is_empty() && links.active_link_to(&round.peer).is_none_or(is_best);
         }
+        // An open round is always retried. A private round is retried while a peer is awaited, or if it was
+        // clean but came before the first dials had ended. Otherwise no awaited peer is left to try.
         if self.lags_in(round, ctx) && (!round.is_private() || is_clean || !awaited.is_empty()) {
             retry_soon(ctx);
         }

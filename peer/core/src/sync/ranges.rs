@@ -6,7 +6,9 @@
 //! are listed, and a large range is split.
 //!
 //! A list is answered with the ids that the receiver wants and the ids that the sender lacks. Each side thus
-//! requests what it misses, and is not sent a transaction that a third peer is already sending.
+//! requests what it misses, and is not sent a transaction that a third peer is already sending. So
+//! `SyncContent::Ids` has two meanings. In answer to a fingerprint, it is the whole list of a range. In
+//! answer to a list, it is the *final* difference: only the ids that were not in that list.
 //!
 //! If the remote peer has little or nothing of a large range, as after time offline, the range's first ids
 //! are listed instead of splitting further. Transactions are ordered by time, so a long gap fills from its
@@ -27,8 +29,11 @@ pub(crate) fn opening_query(lower: SyncBound, upper: SyncBound) -> RangeQuery {
     RangeQuery { lower, upper, ids_max: 0, parts: 1, unless: None }
 }
 
-/// The store queries for the remote peer's ranges. The first range that the remote peer has listed or
-/// reported empty may be answered with a long list: `list_ids` ids more than the remote peer has listed.
+/// The store queries for the remote peer's ranges. There are three cases:
+/// - The first range that the remote peer has listed or reported empty uses up `long_list`. Its list may have
+///   `list_ids` ids more than the remote peer has listed.
+/// - Of each later range that is empty at the remote peer, the first `LIST_IDS_MAX` ids are listed.
+/// - Any other range is listed if it is small, and split otherwise.
 pub(crate) fn queries(remote: &[SyncRange], list_ids: usize) -> Vec<RangeQuery> {
     let mut long_list = Some(list_ids as u32);
     remote
@@ -53,8 +58,7 @@ pub(crate) fn queries(remote: &[SyncRange], list_ids: usize) -> Vec<RangeQuery> 
         .collect()
 }
 
-/// All ids that the remote peer holds in a range, if known: from a list, or from a fingerprint with a count
-/// of 0.
+/// The ids that the remote peer has listed for a range. A fingerprint with a count of 0 is an empty list.
 fn listed_ids(content: &SyncContent) -> Option<&[TxId]> {
     match content {
         SyncContent::Ids(ids) => Some(ids),
@@ -91,7 +95,8 @@ pub(crate) struct Step {
     pub(crate) listed: Vec<ListedRange>,
     /// A range that differs did not fit into this message.
     pub(crate) partial: bool,
-    /// Ids held here that the remote peer has not reported so far.
+    /// Ids held here that the remote peer has not reported so far. It may hold some of them, and the round
+    /// never takes those out. Only a later round or an acknowledgement can prove that it holds them.
     pub(crate) missing_remotely: Vec<TxId>,
     /// Ids that the remote peer holds and this peer lacks, whether requested or not.
     pub(crate) missing: Vec<TxId>,
@@ -139,6 +144,8 @@ pub(crate) fn answer(
             }
             (content, RangeDetail::First { ids: ours, until }) => {
                 step.partial = true;
+                // The store has listed only the ids before `until`, so this peer offers those that the remote
+                // peer lacks. It requests nothing, because it may hold that peer's ids beyond `until`.
                 let extra = without(ours, listed_ids(&content).unwrap_or_default());
                 if !extra.is_empty() {
                     step.list(lower, until, extra, list_ids);

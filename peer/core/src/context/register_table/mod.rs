@@ -83,18 +83,20 @@ pub(crate) struct RegisterTable {
     by_id: BTreeMap<RegisterId, Register>,
     by_name: BTreeMap<Arc<str>, RegisterId>,
     /// The registers that this peer has left, suspended or resumed, by name. All others are
-    /// [`Participation::Declared`].
+    /// `Participation::Declared`. A peer *suspends* a register, and serves nothing of it, when it has no room
+    /// to record an erasure. The administrator *resumes* it with `sorcha-peer register rejoin`.
     participations: BTreeMap<Arc<str>, Participation>,
     certificates: SharedValues<Bytes>,
-    /// Interns `Register::last_valid`.
+    /// Interns `Register::last_valid`, which has the last valid transaction of each writer. A current writer
+    /// has no limit. A removed writer has its cutoff, which can still rise while the removal is pending.
     writers: SharedValues<Arc<[(PeerId, TransactionNumber)]>>,
     /// The registers that this peer is a member of, by their members.
     sets: BTreeMap<HolderSet, BTreeSet<RegisterId>>,
     /// When the network removed each peer, in Unix milliseconds by URI
     /// ([`Input::Removals`](crate::Input::Removals)). The roster of the network bounds its size.
     removed_at: BTreeMap<String, u64>,
-    /// A declaration's expiry time is ignored unless it is later than this
-    /// ([`Start::accepts_expired_before`](crate::Start::accepts_expired_before)).
+    /// A declaration's *expiry time* is a retention floor: transactions published before it have expired, not
+    /// the declaration. It is ignored unless it is later than this time (`Start::accepts_expired_before`).
     accepts_expired_before: WallTime,
     /// Counts changes of `sets`.
     pub(crate) version: u64,
@@ -106,6 +108,7 @@ impl RegisterTable {
         let mut table = Self::default();
         for stored in stored {
             let StoredRegister { declarations, bases, reports, participation, .. } = stored;
+            // `bases` says for each declaration why this peer keeps it, for example because it has a witness.
             if let Some(declarations) = Declarations::load(declarations, &bases, me) {
                 let register = table.insert(&declarations, me);
                 let merged = declarations.merged();
@@ -141,6 +144,7 @@ impl RegisterTable {
     pub(crate) fn may_be_isolated(&self, name: &str, me: &str) -> bool {
         let Some((_, register)) = self.named(name) else { return false };
         let is_cut_off = |granted: u64| {
+            // `members` omits other peers that the network has removed, so 1 means that this peer is alone.
             register.members.len() == 1 || self.removed_at.get(me).is_some_and(|removed| granted <= *removed)
         };
         register.conflict.is_some() || register.shared_since_unix_ms.is_some_and(is_cut_off)
@@ -257,6 +261,8 @@ impl RegisterTable {
         let (declarations, bases) = all.to_stored();
         let merged = all.merged();
         let removals = PendingRemovals::decode(merged, &reports);
+        // `last_kept` is the cutoff as far as it is known. But until this peer has made its own report on a
+        // removed writer, it sets no limit, so that the store keeps all that it has of that writer.
         let last_valid = numbers_by_origin(merged, |peer| removals.last_kept(merged, peer, me));
         let ignored_expiry = register.retention.ignored_expiry;
         RegisterUpdate { id, participation, declarations, bases, reports, last_valid, ignored_expiry }
@@ -296,8 +302,10 @@ impl RegisterTable {
         new.has_transactions = old.has_transactions;
         new.conflict = old.conflict;
         new.is_chosen = old.is_chosen;
+        // `is_held_back` means that a declaration signed here is not sent until the store has written it.
         new.is_held_back = old.is_held_back;
         new.claims = old.claims;
+        // `recoveries` counts the claims that took effect. A claim without a higher count is out of date.
         new.claims.retain(|claim| claim.declaration.recoveries > declarations.merged().recoveries);
         new.retention.ignored_expiry = old.retention.ignored_expiry;
         new.is_caught_up = old.is_caught_up && old.is_member;
@@ -352,6 +360,7 @@ impl RegisterTable {
         let declaration = Arc::clone(declaration);
         let register = self.insert(&Declarations::new(signed, provenance), me);
         register.retention.ignore_expiry_before_joining(&declaration, me);
+        // `is_chosen` lets submissions through despite a later name conflict (`Register::is_ambiguous`).
         register.is_chosen = admitted.replaced.is_some() && provenance == Provenance::Administrator;
         Ok(admitted)
     }
@@ -425,6 +434,7 @@ impl RegisterTable {
                 .map(|grant| grant.at_unix_ms),
             is_owner: declaration.has(me, Role::Owner),
             has_owner: declaration.is_of_operator() || declaration.with_role(Role::Owner).next().is_some(),
+            // This is true if this peer trusts an owner without having the declaration that appointed it.
             lacks_proof: declarations.lacks_proof(),
             digest: declaration.digest(),
             members,
