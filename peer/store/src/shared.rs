@@ -258,9 +258,11 @@ impl Shared {
 
     /// Measures the store's files, and adjusts the disk reserve to their size.
     pub(crate) fn measure_size(&self) {
-        let bytes = self.folder.disk_bytes();
-        self.counters.disk_bytes.store(bytes, Ordering::Relaxed);
-        self.folder.room.note_store_size(bytes, self.limits.segment_bytes);
+        self.folder.room.measure_store(self.limits.segment_bytes, || {
+            let bytes = self.folder.disk_bytes();
+            self.counters.disk_bytes.store(bytes, Ordering::Relaxed);
+            bytes
+        });
     }
 
     /// Measures the room for transactions. If that is less than `wanted_bytes`, the disk counts as full until

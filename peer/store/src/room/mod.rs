@@ -136,7 +136,7 @@ pub(crate) struct Room {
 
 impl Room {
     /// Creates the account for the store in `folder`. It does not create the placeholder file before
-    /// [`Self::note_store_size`] is called.
+    /// [`Self::measure_store`] is called.
     pub(crate) fn new(folder: &Path, gauge: Gauge) -> Self {
         let file = ReserveFile::find(folder);
         let account = Account {
@@ -226,10 +226,15 @@ impl Room {
         self.is_full() || self.last_transaction_bytes().is_some_and(|bytes| bytes < near_bytes)
     }
 
-    /// Notes the size of the store and the size limit of a segment, and adjusts the reserve to them.
-    pub(crate) fn note_store_size(&self, store_bytes: u64, segment_bytes: u64) {
+    /// Adjusts the reserve to the size limit of a segment, and to the size of the store, which `measure`
+    /// returns. Writes go on while `measure` runs.
+    pub(crate) fn measure_store(&self, segment_bytes: u64, measure: impl FnOnce() -> u64) {
+        let estimate_before = self.account.lock().store_bytes;
+        let measured = measure();
         let mut account = self.account.lock();
-        account.store_bytes = store_bytes;
+        // The measurement may lack a write that has ended meanwhile.
+        let has_grown = account.store_bytes > estimate_before;
+        account.store_bytes = if has_grown { account.store_bytes.max(measured) } else { measured };
         account.segment_bytes = segment_bytes;
         account.file.measure();
         self.refill_reserve(&mut account);

@@ -15,7 +15,7 @@ fn room_in(folder: &Path, store_bytes: u64, free_bytes: u64) -> (Room, Arc<Atomi
     let gauge = move || Some(DiskSpace { size_bytes: 1 << 40, free_bytes: reported.load(Ordering::Relaxed) });
     let room = Room::new(folder, Box::new(gauge));
     room.note_snapshot_size(2 * MIB);
-    room.note_store_size(store_bytes, 16 * MIB);
+    room.measure_store(16 * MIB, || store_bytes);
     (room, free)
 }
 
@@ -40,6 +40,16 @@ fn each_purpose_leaves_room_for_the_more_important_ones() {
         room.keep_for_import(MIB);
         assert_eq!(purposes.map(|purpose| room.bytes_for(purpose) / MIB), [free, free - 1, free, free - 1]);
     }
+}
+
+#[test]
+fn a_write_that_ends_while_the_store_is_measured_still_grows_the_reserve() {
+    let (room, _) = room_without_file(4 * MIB, 100 * MIB);
+    room.measure_store(16 * MIB, || {
+        drop(room.lend(MIB));
+        4 * MIB
+    });
+    assert_eq!(room.reserve_bytes(), 8 * MIB);
 }
 
 #[test]
