@@ -81,7 +81,7 @@ impl Offices {
         await_register(&laptop, CUSTOMERS, |register| register["isMember"] == true)?;
         let (kiosk, _kiosk_process) = join(&laptop, "kiosk")?;
         await_member(&office, "kiosk", "connected")?;
-        create_open(&[&office, &laptop], "news")?;
+        create_open(&[&office, &laptop, &kiosk], "news")?;
         for machine in [&office, &laptop, &kiosk] {
             submit(machine, "news", b"open")?;
         }
