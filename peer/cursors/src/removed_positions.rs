@@ -28,6 +28,21 @@ fn is_wanted(range: &RemovedRange, selections: &[Selection]) -> bool {
     selections.is_empty() || selections.iter().any(|selection| range.may_match(selection))
 }
 
+/// Whether no transaction of a removed range needs a gap in a track.
+fn is_passed(replica: &CursorReplica, track: TrackId, range: &RemovedRange) -> bool {
+    replica.has_passed(track, &range.stream, range.numbers) && !was_republished_in_vain(replica, track, range)
+}
+
+/// Whether a range had expired before the cursor's start, was republished since, and has expired again before
+/// a subscriber acknowledged it. The cursor has left out only the earlier copies.
+fn was_republished_in_vain(replica: &CursorReplica, track: TrackId, range: &RemovedRange) -> bool {
+    let covers = |numbers: &AcknowledgedNumbers| numbers.covers_range(&range.stream, range.numbers);
+    let start = || read_start_times(&replica.first).remove(&range.stream.private());
+    replica.numbers(TrackId::START).is_some_and(|before_start| covers(&before_start.missed))
+        && start().is_some_and(|start| range.published >= start)
+        && !replica.numbers_from_start(track).any(|numbers| covers(&numbers.acknowledged))
+}
+
 /// The runs that overlap `within` and may have an owed transaction, in any order.
 fn find_owed(
     removed: &RemovedRanges,
@@ -42,9 +57,7 @@ fn find_owed(
     let owes_evicted = within.0 <= evicted.position
         && read_start_times(&replica.first).get(&None).is_none_or(|start| evicted.published >= *start);
     let owed = removed.iter().filter(move |range| {
-        overlap(range.positions, within)
-            && is_wanted(range, selections)
-            && !replica.has_passed(track, &range.stream, range.numbers)
+        overlap(range.positions, within) && is_wanted(range, selections) && !is_passed(replica, track, range)
     });
     owed.map(|range| range.positions).chain(owes_evicted.then_some((1, evicted.position)))
 }
@@ -79,7 +92,7 @@ pub(crate) fn owes_old_transaction(
             && range.published.as_unix_ms() < before_unix_ms
             && !state.lacks(range.positions).is_empty()
             && is_wanted(range, &selections)
-            && !cursor.replica.has_passed(track, &range.stream, range.numbers)
+            && !is_passed(&cursor.replica, track, range)
     })
 }
 
@@ -168,4 +181,36 @@ pub(crate) fn find_passed_numbers(
         }
     }
     numbers
+}
+
+#[cfg(test)]
+mod tests {
+    use sorcha_peer_core::sequence::{Series, Stream};
+    use sorcha_peer_core::types::{PeerId, WallTime};
+
+    use super::*;
+    use crate::START_TIMES_ORIGIN;
+    use crate::failover::TrackNumbers;
+
+    #[test]
+    fn a_transaction_that_is_republished_after_the_start_of_a_cursor_is_owed_until_it_is_acknowledged() {
+        let stream = Stream { incarnation: 1, origin: PeerId::of_uri("till"), series: Series::AllOpen };
+        let start_times = Stream { incarnation: 0, origin: START_TIMES_ORIGIN, ..stream };
+        let mut left_out = TrackNumbers::default();
+        left_out.acknowledged.add(start_times, &[(1_000, u64::MAX)]);
+        left_out.missed.add(stream, &[(7, 7)]);
+        let mut replica = CursorReplica::default();
+        replica.add_numbers(TrackId::FIRST, &left_out);
+        replica.add_numbers(TrackId::START, &left_out);
+        let is_owed = |replica: &CursorReplica, published_ms| {
+            let numbered = Numbered { position: 3, stream, sequence: 7 };
+            let mut removed = RemovedRanges::default();
+            removed.add(&[RemovedRange::new(numbered, "orders", WallTime::from_unix_ms(published_ms))]);
+            find_owed(&removed, replica, TrackId::FIRST, &[], (1, 3)).next().is_some()
+        };
+        assert!(!is_owed(&replica, 999));
+        assert!(is_owed(&replica, 1_000));
+        replica.first.acknowledged.add(stream, &[(7, 7)]);
+        assert!(!is_owed(&replica, 1_000));
+    }
 }

@@ -7,10 +7,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use sorcha_peer_core::register::RegisterId;
+use sorcha_peer_core::types::WallTime;
 use sorcha_peer_core::types::bounds::PUBLISHED_AHEAD_MS_MAX;
 use sorcha_peer_cursors::failover::{Claim, CursorIdentity};
 
 use super::tenure::{DiskId, Tenure};
+use crate::disk::{Fate, LogEntry};
 use crate::queue::Micros;
 use crate::register_set::RegisterSet;
 
@@ -37,9 +40,11 @@ pub(super) struct IdentityRecord {
     /// origin had republished them.
     pub(super) republished: BTreeSet<usize>,
     /// Expired before the cursor's start and removed at a keeper, but stored again after their origin had
-    /// republished them or a restore had brought them back. The cursor may pass the removed copies, and owes
-    /// the transactions for as long as its server holds them.
+    /// republished them or a restore had brought them back. The cursor may pass only the copies that are
+    /// dated before its start; see [`Self::is_early_copy`].
     pub(super) returned: BTreeSet<usize>,
+    /// What the keeper that created or moved the cursor kept then, by private register.
+    pub(super) kept_from: BTreeMap<Option<RegisterId>, WallTime>,
     pub(super) acknowledged: BTreeMap<usize, Confirmation>,
     /// When each claim was first stored.
     pub(super) claims: BTreeMap<Option<Claim>, Micros>,
@@ -47,6 +52,16 @@ pub(super) struct IdentityRecord {
     pub(super) start: Demand,
     /// How far the clock of the keeper that first stored this identity was ahead.
     pub(super) creator_ahead_ms: Option<i64>,
+}
+
+impl IdentityRecord {
+    /// Whether a log entry is a removed copy of a [returned](Self::returned) transaction that needs no gap.
+    /// A copy that was republished after the cursor's start needs one.
+    pub(super) fn is_early_copy(&self, index: usize, entry: &LogEntry) -> bool {
+        let start = self.kept_from.get(&entry.header().private);
+        let is_late = entry.envelope.again().is_some_and(|again| start.is_some_and(|start| again >= *start));
+        entry.fate == Fate::Removed && self.returned.contains(&index) && !is_late
+    }
 }
 
 /// A client's wish for transactions. It binds the keepers as long as one of the disks exists that have stored

@@ -553,11 +553,14 @@ impl CursorChecker {
             });
             cursor.last_registers.contains(&header.register)
                 && !stays_listed
-                && (store.holds(&id) || !account.identities[&tenure.identity].returned.contains(index))
                 && !self.catalog.erased.contains(index)
                 && !account.is_closed(tenure.identity, *index, &header.register, is_usable)
         };
-        let arrived = store.log.entries().iter().filter(|entry| entry.fate != Fate::Vacated);
+        let record = &account.identities[&tenure.identity];
+        let arrived = store.log.entries().iter().filter(|entry| {
+            let index = self.catalog.index_of(&entry.id());
+            entry.fate != Fate::Vacated && index.is_none_or(|index| !record.is_early_copy(index, entry))
+        });
         if let Some(index) = self.catalog.indices(arrived).into_iter().find(is_open) {
             let detail = format!("{name} has not processed, parked or reported transaction {index}");
             return Some((Property::NothingSkipped, detail));

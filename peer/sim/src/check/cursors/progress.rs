@@ -86,6 +86,7 @@ impl ProgressCheck<'_> {
         let record = self.account.record(identity);
         record.republished.extend((0..self.catalog.next_index()).filter(is_republished));
         record.before_earliest.extend((0..self.catalog.next_index()).filter(is_early));
+        record.kept_from = kept_from;
         self.note_returned(identity);
     }
 
@@ -221,13 +222,10 @@ impl ProgressCheck<'_> {
         let runs = [(1, state.position)].into_iter().chain(state.ahead.iter().copied());
         let changed = runs.filter(|run| old.ahead.binary_search(run).is_err());
         let passed = changed.flat_map(|run| old.lacks(run)).flat_map(|run| log.within(run));
-        let returned = &self.account.identities[&identity].returned;
-        let needs_reason = |entry: &&LogEntry| match entry.fate {
-            Fate::Held => true,
-            Fate::Removed => {
-                self.catalog.index_of(&entry.id()).is_none_or(|index| !returned.contains(&index))
-            }
-            Fate::Vacated => false,
+        let record = &self.account.identities[&identity];
+        let needs_reason = |entry: &&LogEntry| {
+            let index = self.catalog.index_of(&entry.id());
+            entry.fate != Fate::Vacated && index.is_none_or(|index| !record.is_early_copy(index, entry))
         };
         let indices = self.catalog.indices(passed.filter(needs_reason));
         let skipped =
