@@ -52,7 +52,7 @@ pub(crate) struct Contact {
     /// The index of the next address to dial, modulo the number of addresses in the member's record.
     address: usize,
     /// Since when the member has been suspected; `None` if it is not.
-    unreachable: Option<Time>,
+    pub(super) unreachable: Option<Time>,
     /// A dial since `unreachable` was not answered, or the member cannot be dialled at all.
     pub(super) is_gone: bool,
     /// The member cannot be dialled, its link was lost, and it has not been reported missing yet.

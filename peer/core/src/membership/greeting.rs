@@ -3,6 +3,8 @@
 
 use super::directory::Directory;
 use super::failure::Contacts;
+use super::gossip::pack;
+use super::member_table::LEASE_REFRESHES;
 use super::missing::unrefuted_report;
 use crate::context::Context;
 use crate::data::envelope::Record;
@@ -10,6 +12,10 @@ use crate::failure_domain::FailureDomains;
 use crate::links::Session;
 use crate::message::{Hello, Message};
 use crate::types::PeerId;
+
+/// The most departures that a returning peer is told of on one link, at 1 KB each. Guess: more than a network
+/// is scaled down by at once.
+const DEPARTURES_MAX: usize = 64;
 
 /// Notes in a link's session where the remote peer is, and whether it can be dialled.
 pub(super) fn locate_peer(session: &mut Session, hello: &Hello, directory: &Directory, ctx: &Context) {
@@ -23,7 +29,30 @@ pub(super) fn locate_peer(session: &mut Session, hello: &Hello, directory: &Dire
     session.apart = record.map_or_default(|record| FailureDomains::between(&ctx.config, record));
 }
 
-/// The messages that make the remote peer sign a newer record, if its present one would not be believed.
+/// The records of the peers that have left while this peer could not reach the remote peer. Without them, the
+/// remote peer would take those peers for lost, and report them as away.
+fn list_missed_departures(
+    peer: &PeerId,
+    directory: &Directory,
+    contacts: &Contacts,
+    ctx: &Context,
+) -> Vec<Message> {
+    let tombstones = &directory.members.tombstones;
+    let discovery = &ctx.config.discovery;
+    // Each margin is how long the remote peer may have been absent before this peer noted it.
+    let departures = if let Some(forgotten_at) = tombstones.forgotten_at(peer) {
+        tombstones.list_departures(forgotten_at, discovery.refresh_interval * LEASE_REFRESHES)
+    } else if let Some(since) = contacts.get(peer).and_then(|contact| contact.unreachable) {
+        tombstones.list_departures(since, discovery.forget_after)
+    } else {
+        return Vec::new();
+    };
+    let frames = pack(departures.into_iter().take(DEPARTURES_MAX).cloned());
+    frames.into_iter().map(|records| Message::Records { records, news: false, routed: false }).collect()
+}
+
+/// The messages that tell the remote peer which departures it has missed, and that make it sign a newer record
+/// if its present one would not be believed.
 pub(super) fn list_notices(
     peer: &PeerId,
     hello: &Hello,
@@ -31,7 +60,7 @@ pub(super) fn list_notices(
     contacts: &Contacts,
     ctx: &Context,
 ) -> Vec<Message> {
-    let mut notices = Vec::new();
+    let mut notices = list_missed_departures(peer, directory, contacts, ctx);
     if let Some(report) = unrefuted_report(peer, directory, contacts, ctx) {
         notices.push(Message::Missed { peers: vec![report] });
     }

@@ -27,11 +27,15 @@ pub(crate) enum Change {
     Joined,
     /// A newer record of a known member.
     Renewed,
-    /// A known member leaves.
+    /// A peer has left. It need not be a member: this peer may have forgotten it, and take it for lost.
     Left,
-    /// The record was not newer than the known one, found no room, or said that an unknown peer leaves.
+    /// The record was not newer than the known one, or found no room.
     None,
 }
+
+/// A member whose record was not renewed for this many refresh intervals is forgotten, even if this peer
+/// never dials it. A linked member is kept.
+pub(super) const LEASE_REFRESHES: u32 = 4;
 
 /// All members but this peer itself.
 #[derive(Debug, Default)]
@@ -136,7 +140,7 @@ impl MemberTable {
         if record.record.leaving {
             let mark = old.as_ref().map_or_else(|| short_id(&record), |old| old.mark);
             self.tombstones.add(&record, mark, now);
-            return if old.is_some() { Change::Left } else { Change::None };
+            return Change::Left;
         }
         self.tombstones.remove(&peer);
         let mut member = Member::new(record, eviction::introducer(&peer, from), now);

@@ -60,7 +60,7 @@ use self::duplicates::{RivalWatch, SupersededLinks};
 use self::exchange::Exchange;
 use self::failure::RECONNECT_DIVISOR;
 use self::gossip::Gossip;
-use self::member_table::Change;
+use self::member_table::{Change, LEASE_REFRESHES};
 use self::missing::MissingReports;
 use self::own_record::OwnRecord;
 use self::search::Search;
@@ -86,9 +86,6 @@ pub(crate) use self::verification::{ReceivedRecord, RecordSource};
 /// If it arrives sooner than this after the same peer's previous record, it is treated as gossip, whose rate
 /// is limited. Guess.
 const RELAY_PAUSE: Duration = Duration::from_secs(10);
-/// A member whose record was not renewed for this many refresh intervals is forgotten, even if this peer
-/// never dials it. A linked member is kept.
-const LEASE_REFRESHES: u32 = 4;
 
 /// What dissemination borrows while it handles one input.
 pub(crate) struct Network<'a> {

@@ -7,6 +7,7 @@
 //! After a network partition, each side has dropped peers that are still alive. So a dropped peer is dialled
 //! again when another peer still offers its record, and now and then by `Search`.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -91,6 +92,20 @@ impl Tombstones {
     /// The last record of a peer that was forgotten, and did not leave.
     pub(super) fn forgotten(&self, peer: &PeerId) -> Option<&Arc<SignedRecord>> {
         self.all.get(peer)?.forgotten()
+    }
+
+    /// When a peer was forgotten; `None` if it has no tombstone, or has left.
+    pub(super) fn forgotten_at(&self, peer: &PeerId) -> Option<Time> {
+        self.all.get(peer).filter(|tombstone| tombstone.forgotten().is_some()).map(|tombstone| tombstone.at)
+    }
+
+    /// The records of the peers that have left since `margin` before `since`, the latest first.
+    pub(super) fn list_departures(&self, since: Time, margin: Duration) -> Vec<&Arc<SignedRecord>> {
+        let is_recent =
+            |tombstone: &&Tombstone| tombstone.last.record.leaving && tombstone.at + margin >= since;
+        let mut departed: Vec<&Tombstone> = self.all.values().filter(is_recent).collect();
+        departed.sort_by_key(|tombstone| Reverse(tombstone.at));
+        departed.into_iter().map(|tombstone| &tombstone.last).collect()
     }
 
     /// The last record of `peer`, if it is from a start with a higher incarnation.

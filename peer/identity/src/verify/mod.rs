@@ -269,8 +269,12 @@ impl Verifier {
         let credentials = self.tls.current();
         let digest = certificate_digest(&record.certificate);
         let network = credentials.uri.network();
-        let chain =
-            find_signer(&credentials, &record.certificate, &digest, record.peer, network, wall_now())?;
+        let now = wall_now();
+        // A peer announces only once that it leaves, so a clock that is behind must not reject that. The
+        // sequence is the signer's time. An expired certificate stays expired at any later time.
+        let is_early = record.record.leaving && is_outside_validity(&record.certificate, to_timestamp(now));
+        let at = if is_early { now.max(WallTime::from_unix_ms(record.record.sequence)) } else { now };
+        let chain = find_signer(&credentials, &record.certificate, &digest, record.peer, network, at)?;
         check_root_is_current(&credentials, &chain)?;
         verify_message(&chain, &[RECORD_DOMAIN, &record.signed].concat(), &record.signature)
     }

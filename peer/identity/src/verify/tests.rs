@@ -376,6 +376,27 @@ fn a_record_of_another_network_is_refused() {
 }
 
 #[test]
+fn a_departure_is_valid_at_a_clock_that_is_behind_but_not_with_an_expired_certificate() {
+    let ca = Authority::generate("one.test", Timestamp::now() - 300 * DAY, 730 * DAY).expect("a CA");
+    let directory = tempfile::tempdir().expect("dir");
+    let bob = pool(&state(directory.path(), &ca, ca.certificate_pem(), "spiffe://one.test/net/bob"));
+    let is_valid = |signed_at: Timestamp, leaving: bool| {
+        let directory = tempfile::tempdir().expect("dir");
+        let uri: SpiffeId = ALICE.parse().expect("a SPIFFE URI");
+        let issued = ca.issue(&IssueRequest::new(uri.clone(), signed_at)).expect("issued");
+        files::write_identity(directory.path(), &issued, ca.certificate_pem()).expect("written");
+        let alice = pool(&Arc::new(TlsState::load(directory.path(), uri, signed_at).expect("loaded")));
+        let sequence = u64::try_from(signed_at.as_millisecond()).expect("after 1970");
+        let record = Record { sequence, leaving, ..record(ALICE) };
+        let signed = wait(|done| alice.sign_record(record, done)).expect("signed");
+        verdict_of(&bob, Verifiable::Record(signed)) == Verdict::Valid
+    };
+    assert!(is_valid(Timestamp::now() + DAY, true));
+    assert!(!is_valid(Timestamp::now() + DAY, false));
+    assert!(!is_valid(Timestamp::now() - 200 * DAY, true));
+}
+
+#[test]
 fn a_retired_root_is_valid_for_transactions_but_not_for_records() {
     let one = tempfile::tempdir().expect("dir");
     let two = tempfile::tempdir().expect("dir");

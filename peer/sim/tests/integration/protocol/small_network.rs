@@ -432,6 +432,42 @@ fn a_leaving_peer_is_forgotten_by_all() {
     network.run_until(32 * SECOND, "it is back", |network| all_linked(network, 4));
 }
 
+/// Whether a peer has learned that another has left, and was not lost.
+fn knows_of_departure(network: &Network, at: usize) -> bool {
+    network.machines[at].journal.count(|event| matches!(event, Event::PeerLeft { is_lost: false, .. })) > 0
+}
+
+#[test]
+fn a_peer_that_was_off_learns_which_peer_has_left_meanwhile() {
+    for seconds_off in [5, 200] {
+        let mut network = linked(4);
+        network.kill(3);
+        network.run_for(SECOND);
+        network.input(2, Input::Shutdown { leaving: true });
+        network.run_for(2 * SECOND);
+        network.kill(2);
+        network.run_for(seconds_off * SECOND);
+        network.start(3);
+        network.run_until(5 * SECOND, "it learns of it", |network| knows_of_departure(network, 3));
+    }
+}
+
+#[test]
+fn the_other_side_of_a_partition_learns_that_a_forgotten_peer_has_left() {
+    let mut network = linked(5);
+    network.probe.cut = [(0, 3), (0, 4), (1, 3), (1, 4), (2, 3), (2, 4)].into();
+    network.break_all();
+    network.run_for(120 * SECOND);
+    network.input(2, Input::Shutdown { leaving: true });
+    network.run_for(2 * SECOND);
+    network.kill(2);
+    assert!(!knows_of_departure(&network, 3));
+    network.probe.cut.clear();
+    network.run_until(60 * SECOND, "both learn of it", |network| {
+        knows_of_departure(network, 3) && knows_of_departure(network, 4)
+    });
+}
+
 #[test]
 fn a_dead_peer_is_forgotten_after_a_while_and_comes_back_with_a_restart() {
     let mut network = linked(4);
