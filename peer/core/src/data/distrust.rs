@@ -19,3 +19,12 @@ pub enum DistrustCause {
     /// again.
     CertificateDates,
 }
+
+/// Why the remote peer refuses links with this peer, for the causes that an administrator must cure.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RemoteRefusal {
+    /// It does not trust this peer's certificate.
+    Certificate,
+    /// It has banned this peer.
+    Ban,
+}

@@ -1,5 +1,6 @@
 //! What the driver reports about a link: that it has opened, or why dialling has failed.
 
+use crate::data::distrust::RemoteRefusal;
 use crate::message::LinkPeer;
 use crate::network::path::{LinkEnds, LinkPath};
 use crate::types::{Address, LinkId, OpId, TransportKind};
@@ -85,6 +86,7 @@ pub struct DialFailure {
     pub untrusted_uri: Option<String>,
     /// The first transport met a certificate that names no peer, as a web server or a captive portal has.
     pub is_web_server: bool,
+    pub refusal: Option<RemoteRefusal>,
 }
 
 impl<T: Into<String>> From<T> for DialFailure {

@@ -9,7 +9,7 @@ mod notice;
 mod output;
 mod restore;
 
-pub use crate::data::distrust::{Distrust, DistrustCause};
+pub use crate::data::distrust::{Distrust, DistrustCause, RemoteRefusal};
 pub use crate::retention::RetentionLimits;
 pub use crate::types::TransportKind;
 pub use input::{

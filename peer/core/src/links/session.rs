@@ -48,7 +48,7 @@ use super::rtt::Rtt;
 use crate::context::Context;
 use crate::data::envelope::Header;
 use crate::data::register::RegisterId;
-use crate::event::{LinkOrigin, LinkUp, Output, TransportKind};
+use crate::event::{LinkOrigin, LinkUp, Output, RemoteRefusal, TransportKind};
 use crate::failure_domain::FailureDomains;
 use crate::message::{Frame, LinkPeer, Message, Push};
 use crate::network::path::{LinkEnds, LinkPath};
@@ -81,6 +81,8 @@ pub(crate) struct Closure {
     pub(crate) reason: Option<String>,
     /// The remote peer sent a goodbye because it has another link to this identity.
     pub(crate) superseded: bool,
+    /// The refusal that the remote peer has stated in its goodbye.
+    pub(crate) refusal: Option<RemoteRefusal>,
     /// The link was closed on purpose, usually because the grid does not need it. That does not count as a
     /// failure of the peer.
     pub(crate) unused: bool,

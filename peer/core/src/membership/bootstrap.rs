@@ -200,13 +200,13 @@ impl Bootstrap {
     pub(crate) fn refused(
         &mut self,
         address: &Address,
-        error: String,
+        error: DialFailure,
         now: Time,
         next: Time,
         rng: &mut ChaCha8Rng,
     ) -> Option<u32> {
         self.entry(address)?.owner = AddressOwner::Unknown;
-        let failures = self.failed(address, error.into(), now, rng);
+        let failures = self.failed(address, error, now, rng);
         self.entry(address)?.retry.hold_until(next);
         Some(failures)
     }
@@ -278,6 +278,7 @@ impl Bootstrap {
             first_error: entry.last_error.reason.clone(),
             untrusted_uri: entry.last_error.untrusted_uri.clone(),
             is_web_server: entry.last_error.is_web_server,
+            refusal: entry.last_error.refusal,
         };
         self.entries.iter().map(view).collect()
     }

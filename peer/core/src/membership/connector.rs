@@ -22,7 +22,7 @@ use crate::context::reputation::points;
 use crate::context::timers::Timer;
 use crate::context::{Context, Phase};
 use crate::data::envelope::SignedRecord;
-use crate::event::{DialError, Event, EvidenceKind, Output, TransportKind};
+use crate::event::{DialError, DialFailure, Event, EvidenceKind, Output, RemoteRefusal, TransportKind};
 use crate::failure_domain::FailureDomain;
 use crate::links::session::LinkPhase;
 use crate::links::{Links, Session};
@@ -290,9 +290,9 @@ impl Connector {
                 // The member is not gone if it is linked: it may have dialled this peer meanwhile, or answer
                 // through a relay.
                 let failures = if is_unfinished || links.is_linked(&peer) {
-                    contacts.unfinished(&peer, error.to_string(), now, &mut ctx.rng)
+                    contacts.unfinished(&peer, error.to_failure(), now, &mut ctx.rng)
                 } else {
-                    contacts.failed(&peer, error.to_string(), now, &mut ctx.rng)
+                    contacts.failed(&peer, error.to_failure(), now, &mut ctx.rng)
                 };
                 if is_urgent && let Some(member) = directory.members.get(&peer) {
                     let addresses = member.record.record.addresses.len();
@@ -361,7 +361,9 @@ impl Connector {
             GoodbyeReason::Shutdown => self.dial_scheduler.hold(&peer, ctx.now.time + HIGHER_ID_WAIT),
             _ => {
                 let until = ctx.now.time + ctx.jitter(REFUSAL_BACKOFF);
-                let why = format!("it declined the link: {detail}");
+                let refusal = (reason == GoodbyeReason::Banned).then_some(RemoteRefusal::Ban);
+                session.closure.refusal = refusal;
+                let why = DialFailure { refusal, ..format!("it declined the link: {detail}").into() };
                 if session.is_unfinished_dial() {
                     self.dial_refused(&session.address, peer, &why, until, ctx);
                 }
@@ -373,11 +375,19 @@ impl Connector {
     }
 
     /// Reports a link that the remote peer refused as a failed dial, so that users see the reason.
-    fn dial_refused(&mut self, address: &Address, peer: PeerId, why: &str, until: Time, ctx: &mut Context) {
-        let error = DialError::Unfinished(format!("connect to {address}: {why}").into());
+    fn dial_refused(
+        &mut self,
+        address: &Address,
+        peer: PeerId,
+        why: &DialFailure,
+        until: Time,
+        ctx: &mut Context,
+    ) {
+        let failure = DialFailure { reason: format!("connect to {address}: {why}"), ..why.clone() };
+        let error = DialError::Unfinished(failure);
         let failures = self.dial_scheduler.bootstrap.refused(
             address,
-            error.to_string(),
+            error.to_failure(),
             ctx.now.time,
             until,
             &mut ctx.rng,
@@ -417,8 +427,9 @@ impl Connector {
         }
         if session.is_unfinished_dial() {
             dial_scheduler.window.unfinished(now);
-            dial_scheduler.contacts.unfinished(&peer, reason.to_owned(), now, &mut ctx.rng);
-            dial_scheduler.bootstrap.failed(&session.address, reason.into(), now, &mut ctx.rng);
+            let failure = DialFailure { refusal: session.closure.refusal, ..reason.into() };
+            dial_scheduler.contacts.unfinished(&peer, failure.clone(), now, &mut ctx.rng);
+            dial_scheduler.bootstrap.failed(&session.address, failure, now, &mut ctx.rng);
         } else if session.closure.superseded {
             let (times, until) = dial_scheduler.contacts.superseded(
                 peer,
@@ -477,7 +488,7 @@ impl Connector {
                 let wait = ctx.jitter(REFUSAL_BACKOFF);
                 self.dial_scheduler.hold(&peer, now + wait);
             }
-            self.dial_scheduler.contacts.refused(&peer, format!("its link was ended: {reason}"));
+            self.dial_scheduler.contacts.refused(&peer, format!("its link was ended: {reason}").into());
         }
         if directory.members.get(&peer).is_none() {
             self.dial_scheduler.contacts.forget(&peer);
@@ -517,8 +528,9 @@ impl Connector {
                     .map(|session| session.liveness.last_received.wall)
                     .or(contact.and_then(|contact| contact.last_seen)),
                 last_error: contact
-                    .and_then(|contact| contact.last_error.clone())
+                    .and_then(|contact| contact.last_error.as_ref().map(ToString::to_string))
                     .or_else(|| self.extra_links.last_error(id).filter(|_| session.is_none())),
+                refusal: contact.and_then(|contact| contact.last_error.as_ref()?.refusal),
                 points: ctx.reputation.of(id, now).round() as u32,
                 is_banned: self.dial_scheduler.banned.contains(id),
             }

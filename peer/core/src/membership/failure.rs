@@ -14,6 +14,7 @@ use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
 use super::backoff::Retry;
+use crate::event::DialFailure;
 use crate::types::{PeerId, Time, WallTime};
 
 /// Multiplier of `forget_after` for a member whose link was lost and that answers dials too slowly. Guess:
@@ -64,7 +65,8 @@ pub(crate) struct Contact {
     grace_ends: Option<Time>,
     /// When another peer last reported the member missing.
     missed: Option<Time>,
-    pub(crate) last_error: Option<String>,
+    /// Boxed, because most members have none.
+    pub(crate) last_error: Option<Box<DialFailure>>,
     /// When the last frame arrived on the member's last link.
     pub(crate) last_seen: Option<WallTime>,
 }
@@ -80,9 +82,9 @@ impl Contact {
         self.is_gone && !self.awaits_reconnect || self.missed.is_some_and(|at| at >= time)
     }
 
-    fn failed(&mut self, error: String, now: Time, rng: &mut ChaCha8Rng) -> u32 {
+    fn failed(&mut self, error: DialFailure, now: Time, rng: &mut ChaCha8Rng) -> u32 {
         self.address = self.address.wrapping_add(1);
-        self.last_error = Some(error);
+        self.last_error = Some(Box::new(error));
         self.retry.failed(now, rng);
         self.retry.failures
     }
@@ -126,7 +128,13 @@ impl Contacts {
     }
 
     /// Records a failed dial and moves on to the next address. Returns the number of consecutive failures.
-    pub(crate) fn failed(&mut self, peer: &PeerId, error: String, now: Time, rng: &mut ChaCha8Rng) -> u32 {
+    pub(crate) fn failed(
+        &mut self,
+        peer: &PeerId,
+        error: DialFailure,
+        now: Time,
+        rng: &mut ChaCha8Rng,
+    ) -> u32 {
         self.dialled.remove(peer);
         let Some(contact) = self.all.get_mut(peer) else { return 1 };
         contact.unreachable.get_or_insert(now);
@@ -140,7 +148,7 @@ impl Contacts {
     pub(crate) fn unfinished(
         &mut self,
         peer: &PeerId,
-        error: String,
+        error: DialFailure,
         now: Time,
         rng: &mut ChaCha8Rng,
     ) -> u32 {
@@ -250,8 +258,8 @@ impl Contacts {
     }
 
     /// Records why the member refused a link.
-    pub(crate) fn refused(&mut self, peer: &PeerId, why: String) {
-        self.all.entry(*peer).or_default().last_error = Some(why);
+    pub(crate) fn refused(&mut self, peer: &PeerId, why: DialFailure) {
+        self.all.entry(*peer).or_default().last_error = Some(Box::new(why));
     }
 
     /// Resets the backoff and the address rotation, as after a newer record. Blocks dials until `next`,

@@ -6,9 +6,8 @@ pub use sorcha_text::IpNetwork as Network;
 
 use crate::types::{PeerId, WallTime};
 
-/// A banned peer recognises the refusal by searching its text for these words. All released versions send
-/// them, so they must not change.
-pub const BAN_NOTICE: &str = "is banned here";
+/// A banned peer of 0.4.0 recognises the refusal by these words, so they must not change.
+const BAN_NOTICE: &str = "is banned here";
 
 /// The banned peer or network.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

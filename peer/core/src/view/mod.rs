@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use self::sync_state::{LagCause, SyncPhase, SyncState};
-use crate::data::distrust::Distrust;
+use crate::data::distrust::{Distrust, RemoteRefusal};
 use crate::data::envelope::Envelope;
 use crate::data::participation::Participation;
 use crate::data::register::{Declaration, PendingRemovals, RegisterId, SignedDeclaration};
@@ -291,6 +291,7 @@ pub struct BootstrapView {
     pub untrusted_uri: Option<String>,
     /// The last dial met a certificate that names no peer, as a web server or a captive portal has.
     pub is_web_server: bool,
+    pub refusal: Option<RemoteRefusal>,
 }
 
 /// One transaction that no other peer is known to hold durably.
@@ -384,6 +385,7 @@ pub struct PeerView {
     pub last_seen: Option<WallTime>,
     /// The error of the last failed dial since the last link.
     pub last_error: Option<String>,
+    pub refusal: Option<RemoteRefusal>,
     /// Penalty points: from 50 on it is graylisted, at 100 it is banned temporarily
     /// (docs/operating/remove-access.md).
     pub points: u32,

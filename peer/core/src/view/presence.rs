@@ -164,6 +164,7 @@ mod tests {
             detour: None,
             last_seen: None,
             last_error: None,
+            refusal: None,
             points: 0,
             is_banned: false,
         }

@@ -49,6 +49,7 @@ fn bootstrap(address: &str, uri: Option<&str>, failures: u32, last_error: &str) 
         first_error: last_error.to_owned(),
         untrusted_uri: None,
         is_web_server: false,
+        refusal: None,
     }
 }
 

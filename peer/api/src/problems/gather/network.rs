@@ -5,12 +5,12 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use sorcha_peer_core::address::AddressScope;
-use sorcha_peer_core::ban::{BAN_NOTICE, Ban, BannedBy, Subject};
+use sorcha_peer_core::ban::{Ban, BannedBy, Subject};
+use sorcha_peer_core::event::RemoteRefusal;
 use sorcha_peer_core::presence::PresenceRules;
 use sorcha_peer_core::types::{PeerId, TransportKind, WallTime};
 use sorcha_peer_core::view::isolation::{has_public_address, is_within_lan};
 use sorcha_peer_core::view::{BootstrapView, PeerView, StatusView};
-use sorcha_peer_net::transport::ConnectionError;
 use sorcha_peer_node::handle::NodeHandle;
 use sorcha_peer_node::partners::Partners;
 use sorcha_peer_node::registers::ShutOut;
@@ -183,9 +183,9 @@ impl<'a> Survey<'a> {
 
     fn summarize(&self, away_before: &[AwayPeer]) -> NetworkFacts {
         let failed = choose_failed_address(&self.status.bootstrap);
-        let peer_errors = self.peers.iter().filter_map(|peer| peer.last_error.as_ref());
-        let mut errors = failed.map(|view| &view.last_error).into_iter().chain(peer_errors);
-        let dial_error = errors.find(|error| !error.is_empty()).cloned();
+        let of_peers = self.peers.iter().filter_map(|peer| Some((peer.last_error.as_ref()?, peer.refusal)));
+        let mut errors = failed.map(|view| (&view.last_error, view.refusal)).into_iter().chain(of_peers);
+        let (dial_error, refusal) = errors.find(|(error, _)| !error.is_empty()).unzip();
         let intercepted = failed.filter(|view| view.is_web_server);
         let has_other_time = |peer: &&PeerView| {
             self.rules.may_reveal_link(peer)
@@ -216,10 +216,8 @@ impl<'a> Survey<'a> {
                 .filter(|peer| self.rules.may_reveal_link(peer))
                 .map(|peer| peer.uri.clone())
                 .collect(),
-            is_certificate_refused: dial_error
-                .as_deref()
-                .is_some_and(ConnectionError::describes_refusal_by_remote),
-            dial_error,
+            is_certificate_refused: refusal.flatten() == Some(RemoteRefusal::Certificate),
+            dial_error: dial_error.cloned(),
             intercepted_address: intercepted.map(|view| view.address.to_string()),
             reaches_only_lan,
             silent_sites: Vec::new(),
@@ -312,15 +310,13 @@ impl<'a> Survey<'a> {
     }
 
     fn list_banning_peers(&self) -> Vec<String> {
-        let has_banned = |peer: &&PeerView| {
-            self.is_missing(peer) && peer.last_error.as_ref().is_some_and(|error| error.contains(BAN_NOTICE))
-        };
+        let has_banned = |peer: &&PeerView| self.is_missing(peer) && peer.refusal == Some(RemoteRefusal::Ban);
         let known: Vec<String> = self.peers.iter().filter(has_banned).map(|peer| peer.uri.clone()).collect();
         if !known.is_empty() || self.status.peers_linked > 0 {
             return known;
         }
-        let refusing = self.status.bootstrap.iter().filter(|it| it.last_error.contains(BAN_NOTICE));
-        refusing.map(|it| it.address.to_string()).collect()
+        let refusing = self.status.bootstrap.iter().filter(|view| view.refusal == Some(RemoteRefusal::Ban));
+        refusing.map(|view| view.address.to_string()).collect()
     }
 }
 
@@ -338,6 +334,7 @@ mod tests {
             first_error: "timed out".to_owned(),
             untrusted_uri: None,
             is_web_server: false,
+            refusal: None,
         });
         assert_eq!(choose_failed_address(&bootstrap).unwrap().address.as_str(), "203.0.113.2:7450");
     }

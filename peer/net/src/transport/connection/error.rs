@@ -8,8 +8,6 @@ use sorcha_pki::CheckError;
 
 use crate::error_text::io_error_text;
 
-const REFUSAL_BY_REMOTE: &str = "it refuses this peer's certificate";
-
 /// Why a TLS connection could not be opened, or has ended.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ConnectionError {
@@ -21,6 +19,8 @@ pub enum ConnectionError {
         uri: Option<String>,
         /// The remote certificate names no peer, like that of a web server.
         is_web_server: bool,
+        /// The remote side has refused this peer's certificate.
+        is_refused_by_remote: bool,
     },
     /// Any other error of TLS or of the socket.
     #[error("{0}")]
@@ -29,7 +29,7 @@ pub enum ConnectionError {
 
 impl ConnectionError {
     fn untrusted(why: String) -> Self {
-        Self::Untrusted { why, uri: None, is_web_server: false }
+        Self::Untrusted { why, uri: None, is_web_server: false, is_refused_by_remote: false }
     }
 
     pub(crate) fn no_certificate() -> Self {
@@ -40,10 +40,8 @@ impl ConnectionError {
         Self::untrusted(format!("its certificate is refused: {reason}"))
     }
 
-    /// Whether the text of such an error says that the remote side has refused this peer's certificate. The
-    /// core keeps only the text.
-    pub fn describes_refusal_by_remote(text: &str) -> bool {
-        text.contains(REFUSAL_BY_REMOTE)
+    pub(crate) fn is_refusal_by_remote(&self) -> bool {
+        matches!(self, Self::Untrusted { is_refused_by_remote: true, .. })
     }
 
     /// Classifies an error of TLS or of the socket.
@@ -53,14 +51,16 @@ impl ConnectionError {
                 let uri = reason.0.downcast_ref::<UnknownCaError>().map(|error| error.uri.to_string());
                 let is_web_server =
                     matches!(reason.0.downcast_ref::<CheckError>(), Some(CheckError::NoIdentity(_)));
-                Self::Untrusted { why: Self::certificate_refused(&reason.0).to_string(), uri, is_web_server }
+                let why = Self::certificate_refused(&reason.0).to_string();
+                Self::Untrusted { why, uri, is_web_server, is_refused_by_remote: false }
             }
             Some(RustlsError::InvalidCertificate(reason)) => Self::certificate_refused(reason),
             Some(RustlsError::NoCertificatesPresented) => Self::no_certificate(),
             Some(RustlsError::AlertReceived(alert)) if is_about_certificate(*alert) => {
-                Self::untrusted(format!(
-                    "{REFUSAL_BY_REMOTE} ({alert:?}); its log says why, usually an unknown CA, an expired certificate or another network"
-                ))
+                let why = format!(
+                    "it refuses this peer's certificate ({alert:?}); its log says why, usually an unknown CA, an expired certificate or another network"
+                );
+                Self::Untrusted { why, uri: None, is_web_server: false, is_refused_by_remote: true }
             }
             Some(other) => Self::Failed(format!("TLS failed: {other}")),
             None if error.kind() == io::ErrorKind::UnexpectedEof => {
@@ -69,12 +69,6 @@ impl ConnectionError {
             None => Self::Failed(io_error_text(error)),
         }
     }
-}
-
-/// Whether the remote side has refused this peer's certificate.
-pub(crate) fn is_refusal_by_remote(error: &io::Error) -> bool {
-    let error = error.get_ref().and_then(|inner| inner.downcast_ref::<RustlsError>());
-    matches!(error, Some(RustlsError::AlertReceived(alert)) if is_about_certificate(*alert))
 }
 
 /// Alerts about the certificate that was presented (RFC 8446 § 6.2).

@@ -14,6 +14,5 @@ pub(super) mod socket;
 
 pub(super) use bandwidth::BandwidthLimits;
 pub use error::ConnectionError;
-pub(super) use error::is_refusal_by_remote;
 pub use peer_stream::PeerInfo;
 pub(super) use peer_stream::{ConnectionInfo, ConnectionPermits, PeerStream, RemoteSide};

@@ -89,8 +89,7 @@ impl Dial<'_> {
             expected = ExpectedPeer::AnyOther;
         }
         let mut errors = Vec::new();
-        let mut untrusted_uri = None;
-        let mut is_web_server = false;
+        let mut all = DialFailure::default();
         for address in &resolve_service(address.as_str()).await.map_err(DialError::unreachable)? {
             let dial = Dial { address, expected, ..self };
             match dial.open_with(&dial.transports()).await {
@@ -98,18 +97,14 @@ impl Dial<'_> {
                 Err(error) => {
                     errors.push(error.to_string());
                     let failure = error.to_failure();
-                    untrusted_uri = untrusted_uri.or(failure.untrusted_uri);
-                    is_web_server |= failure.is_web_server;
+                    all.untrusted_uri = all.untrusted_uri.or(failure.untrusted_uri);
+                    all.is_web_server |= failure.is_web_server;
+                    all.refusal = all.refusal.or(failure.refusal);
                 }
             }
         }
-        let reason = format!("{address}: {}", errors.join("; "));
-        Err(DialError::Unreachable(DialFailure {
-            reason,
-            fallbacks: Vec::new(),
-            untrusted_uri,
-            is_web_server,
-        }))
+        all.reason = format!("{address}: {}", errors.join("; "));
+        Err(DialError::Unreachable(all))
     }
 
     /// The transports to try. A local address gets only the best one, because a failure there means that
@@ -287,10 +282,10 @@ fn add_error(first: Option<DialError>, transport: TransportKind, error: DialErro
     let Some(mut first) = first else { return error };
     if let DialError::Unfinished(failure) | DialError::Untrusted(failure) = &mut first {
         failure.fallbacks.push(format!("{name}: {error}"));
+        let further = error.to_failure();
         // The first certificate may be that of a proxy.
-        if let Some(uri) = error.to_failure().untrusted_uri {
-            failure.untrusted_uri = Some(uri);
-        }
+        failure.untrusted_uri = further.untrusted_uri.or(failure.untrusted_uri.take());
+        failure.refusal = failure.refusal.or(further.refusal);
     }
     first
 }

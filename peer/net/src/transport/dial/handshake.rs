@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
-use sorcha_peer_core::event::{DialError, DialFailure};
+use sorcha_peer_core::event::{DialError, DialFailure, RemoteRefusal};
 use sorcha_peer_core::path::LinkPath;
 use sorcha_peer_core::types::{Address, PeerId};
 use tokio_rustls::{TlsConnector, TlsStream};
@@ -33,11 +33,12 @@ pub(super) fn unfinished(address: &Address, error: impl std::fmt::Display) -> Di
 
 pub(super) fn connection_failed(address: &Address, error: &ConnectionError) -> DialError {
     match error {
-        ConnectionError::Untrusted { why, uri, is_web_server } => DialError::Untrusted(DialFailure {
+        ConnectionError::Untrusted { why, uri, is_web_server, .. } => DialError::Untrusted(DialFailure {
             reason: format!("{address}: {why}"),
             fallbacks: Vec::new(),
             untrusted_uri: uri.clone(),
             is_web_server: *is_web_server,
+            refusal: error.is_refusal_by_remote().then_some(RemoteRefusal::Certificate),
         }),
         ConnectionError::Failed(why) => unfinished(address, why),
     }

@@ -30,7 +30,6 @@ use crate::limits::{KeyedPermit, KeyedRateLimit, KeyedSemaphore, RateCharge, sou
 use crate::transport::connection::socket::{self, Socket};
 use crate::transport::connection::{
     ConnectionError, ConnectionInfo, ConnectionPermits, PeerInfo, PeerStream, RemoteSide,
-    is_refusal_by_remote,
 };
 use crate::transport::context::TransportContext;
 use crate::transport::dial::PunchedConnection;
@@ -303,9 +302,9 @@ impl Acceptor {
         let config = Arc::clone(&self.context.tls.current().server);
         match start.into_stream(config).await {
             // Many LANs have the same addresses, so this refusal says nothing about this peer's certificate.
-            Err(error) if is_local && is_refusal_by_remote(&error) => Err(std::io::Error::other(
-                "a peer of another network looked for its neighbour at this address",
-            )),
+            Err(error) if is_local && ConnectionError::of(&error).is_refusal_by_remote() => Err(
+                std::io::Error::other("a peer of another network looked for its neighbour at this address"),
+            ),
             result => result,
         }
     }
