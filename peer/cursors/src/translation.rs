@@ -2,10 +2,15 @@
 //! which are valid at every keeper. The *export* adds the numbers of acknowledged positions to the replica.
 //! The *import* acknowledges the positions whose numbers are in the replica.
 //!
+//! For example, an origin's transaction number 7 lies at position 40 here, and at position 95 at another
+//! keeper. When the subscriber acknowledges 40, this peer exports number 7, and the other keeper imports 95.
+//!
 //! The export must miss no acknowledged position. The import only saves work and corrects the reported lag,
 //! because a subscription also checks each delivery against the replica.
 //!
-//! A *pass* takes one step of the export and then one step of the import for every track.
+//! A *pass* takes every track through the `Stage`s: one step of the export, and then one of the import. The
+//! caller starts it with `begin`, reports each finished read or write to `resume`, and calls `advance` until
+//! that returns the result.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -58,7 +63,6 @@ struct ImportStep {
 struct DueTrack {
     name: Arc<str>,
     track: TrackId,
-    /// Whether the pass imports for this track.
     imports: bool,
 }
 
@@ -116,7 +120,8 @@ impl Translation {
         for (name, replica) in replicas {
             let imports = imports(name);
             let name: Arc<str> = name.as_str().into();
-            // No stored transaction lies before the start of a cursor that begins at the earliest one.
+            // The track `START` has the transactions before the cursor's start. It has nothing to import if
+            // the cursor starts at the earliest transaction, for which `started_unix_ms` is 0.
             let has_progress = |track| track != TrackId::START || replica.identity.started_unix_ms > 0;
             self.due.extend(replica.history.tracks().map(|track| DueTrack {
                 name: Arc::clone(&name),
@@ -227,9 +232,10 @@ impl TrackConversion {
         let mut passed =
             TrackNumbers { acknowledged: numbers.into_iter().collect(), ..TrackNumbers::default() };
         if let Some(replica) = cx.store.replica(name).filter(|replica| replica.identity == self.identity) {
+            // The cursor may also have passed transactions that retention has removed.
             passed.missed = find_passed_numbers(cx.store, &replica, self.track, &exported, runs);
-            // The numbers of a private register count at another keeper only once it is told that the filter
-            // names this register, which may have been created after the subscription began.
+            // A filter may name a private register that was created after the subscription began. Add its id
+            // to the filters in `history`, because other keepers ignore its numbers until they have that id.
             let mut history = replica.history.clone();
             history.identify_private_registers(|register| cx.store.private_id(register));
             if history != replica.history {
@@ -281,21 +287,23 @@ impl TrackConversion {
         numbers: &[Numbered],
     ) -> Option<Stage> {
         let ImportStep { replica, after, head } = step;
+        // `None` unless the step is full, which means that the read has reached its limit.
         let step_end = numbers.get(IMPORT_STEP - 1).map(|last| last.position);
         let mut runs =
             find_passable(cx.store, &replica, self.track, after, step_end.unwrap_or(head), numbers);
+        // Drop the runs that are acknowledged here already.
         if let Some(cursor) = cx.store.replicated_cursor(name) {
             let state = cursor.positions.get(self.track);
             runs = runs.iter().copied().filter(|run| !state.lacks(*run).is_empty()).collect();
         }
-        let stopped_at = step_end.filter(|_| !runs.is_empty());
+        let continue_after = step_end.filter(|_| !runs.is_empty());
         // A full step has not reached the end of the log, so new transactions cannot change its result.
         let head = if numbers.len() == IMPORT_STEP { u64::MAX } else { head };
         // An import of several steps is not remembered as complete, because the replica may have changed
         // since its earlier steps.
-        let is_only_step = self.import_after == 0 && stopped_at.is_none();
+        let is_only_step = self.import_after == 0 && continue_after.is_none();
         self.imported = is_only_step.then_some(CompleteImport { replica, head });
-        self.import_after = stopped_at.unwrap_or(0);
+        self.import_after = continue_after.unwrap_or(0);
         if runs.is_empty() {
             return None;
         }

@@ -1,7 +1,8 @@
 //! Takes over a cursor whose server lacks a private register that the cursor's pattern matches.
 //!
-//! The server must not learn of a private register of which it is no member, so it cannot redirect the
-//! subscriber. The register's transactions are *unserved*: they wait, until a member claims the cursor.
+//! For example, a subscriber asks for `acme/*`, and its server is no member of `acme/orders`. The server must
+//! not learn of that register, so it cannot redirect the subscriber. The register's transactions are
+//! *unserved*: they wait at the members, until one of them claims the cursor.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,9 +26,9 @@ pub(crate) struct UnservedCursors {
 }
 
 impl UnservedCursors {
-    /// Takes all unserved cursors, each with its server, and claims those that have waited long enough. The
-    /// caller reports only cursors whose subscriber has asked for a pattern, because a subscriber that names
-    /// its registers is redirected to a member.
+    /// Claims the cursors that have been unserved for `CLAIM_AFTER`. `reported` has the name and server of
+    /// each cursor that is unserved now. It lists only cursors whose subscriber has asked for a pattern,
+    /// because a subscriber that names its registers is redirected to a member.
     pub(crate) fn update(
         &mut self,
         cx: &mut Context<'_>,

@@ -1,5 +1,6 @@
 //! Shares one cursor between several consumers. Transactions that a consumer does not process are delivered
-//! again, to any consumer.
+//! again, to any consumer. A [`Job`] is the delivery of one event, with its failed attempts. `grant` leases a
+//! batch of jobs to a consumer, and `finish` or `expire` ends the lease.
 //!
 //! With a [`RetryPolicy`], a failed transaction is retried on its own while delivery of the others continues.
 //! If it keeps failing, the queue returns it to the caller, which parks it.
@@ -74,7 +75,8 @@ pub(crate) struct WorkQueue<T> {
     last_succeeded_batch: u64,
     /// The number of different transactions that have failed since the last success.
     failing: usize,
-    /// The batches that have achieved nothing since a transaction was last processed or parked.
+    /// Counts the batches that have achieved nothing since a transaction was last processed or parked. Many
+    /// of them mean that the cursor is stuck.
     pub(crate) setbacks: Setbacks,
 }
 
@@ -107,7 +109,6 @@ impl<T> WorkQueue<T> {
         self.leases.iter_mut().map(|(batch, lease)| (*batch, lease))
     }
 
-    /// The lease of the batch with this number, unless it has ended.
     pub(crate) fn lease_mut(&mut self, batch: u64) -> Option<&mut Lease<T>> {
         self.leases.get_mut(&batch)
     }
@@ -162,7 +163,8 @@ impl<T> WorkQueue<T> {
         self.last_batch
     }
 
-    /// Puts a job in the place of the reservation with this index, in a batch that its worker has resumed.
+    /// Adds a job to a batch that a worker has *resumed*: the worker was already running the transaction, for
+    /// example before a failover. Until now, the lease had only a reservation for it at `index`.
     pub(crate) fn attach(&mut self, batch: u64, index: usize, mut job: Job<T>) {
         let lease = self.leases.get_mut(&batch).expect("a reservation belongs to a lease");
         // The worker is alive, so the end of its earlier lease was no failed attempt.
@@ -218,7 +220,9 @@ impl<T> WorkQueue<T> {
     ) -> Option<Vec<T>> {
         let mut lease = self.leases.remove(&batch)?;
         let report = lease.take_results(results);
-        if lease.holder.is_some() && lease.settled == 0 && !lease.jobs.is_empty() {
+        let is_untouched = lease.settled == 0 && !lease.jobs.is_empty();
+        let is_worker = lease.holder.is_some();
+        if is_worker && is_untouched {
             self.setbacks.note_batch(now);
         }
         self.give_back(lease.into_jobs());
@@ -258,6 +262,7 @@ impl<T> WorkQueue<T> {
         for (_, lease) in ended.into_iter().rev() {
             // An ordered worker has one batch at a time, and its transactions must keep their order.
             let makes_suspects = lease.holder.as_ref().is_some_and(|holder| !holder.is_ordered);
+            // Outside a trial, the worker may have crashed on a transaction of another of its batches.
             let tried =
                 if makes_suspects && !lease.is_trial() { Tried::BesideOthers } else { Tried::Together };
             let is_worker = lease.holder.is_some();
@@ -281,10 +286,11 @@ impl<T> WorkQueue<T> {
 
     /// Counts a failed attempt for each job, and then repeats, retries or parks it.
     ///
-    /// Gaps and erasures are *repeated*: delivered again at once, before all new deliveries. So is an
-    /// ordinary transaction if the policy never parks. Other jobs are *retried*, each in a batch of its own.
-    /// A job that has not failed alone is retried at once. One that has failed alone is parked if it has used
-    /// up its attempts, is itself to blame and finds room. Otherwise it is retried after a backoff.
+    /// - Gaps and erasures are *repeated*: delivered again at once, before all new deliveries. So is an
+    ///   ordinary transaction if the policy never parks.
+    /// - Other jobs are *retried*, each in a batch of its own: at once if the job has failed together with
+    ///   others, and after a backoff if it has failed alone.
+    /// - A job that has failed alone is parked instead, if it has used up its attempts and is to blame.
     fn fail(&mut self, mut jobs: Vec<Job<T>>, tried: Tried, reason: &str, now: Time) {
         let reason: Arc<str> = reason.chars().take(REASON_CHARS_MAX).collect::<String>().into();
         for job in &mut jobs {
@@ -293,6 +299,7 @@ impl<T> WorkQueue<T> {
             }
             job.reason = Arc::clone(&reason);
             job.failures = job.failures.saturating_add(1);
+            // A job counts towards `failing` only once between two successes.
             let is_counted = job.failed_after_successes == Some(self.successes);
             job.failed_after_successes = Some(self.successes);
             if job.kind == JobKind::Transaction && !is_counted {
@@ -313,10 +320,11 @@ impl<T> WorkQueue<T> {
             let consumers_work = !self.is_outage() && self.last_succeeded_batch > job.first_failed_after;
             let is_at_fault = job.kind == JobKind::Unparked || self.failing == 1 || consumers_work;
             let may_park = park_after > 0 || job.kind == JobKind::Unparked;
+            let is_exhausted = may_park && job.failures >= park_after;
             if !is_alone {
                 // Any transaction of the batch may have caused the failure. Retrying each alone shows which.
                 self.retry(job, now);
-            } else if may_park && job.failures >= park_after && is_at_fault && self.parking_room > 0 {
+            } else if is_exhausted && is_at_fault && self.parking_room > 0 {
                 self.parking_room -= 1;
                 self.parked.push(job);
                 self.setbacks.clear();

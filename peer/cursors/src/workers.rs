@@ -1,8 +1,8 @@
 //! Knows the workers of a cursor, and divides the work between them.
 //!
 //! A worker has a number of *slots*: it runs so many transactions at once. It first gets one transaction for
-//! each free slot. Once its speed is known, it gets about a second of work. It never gets more than its
-//! slots' share of what waits, so that the other workers do not stay idle.
+//! each free slot. Once its speed is known, it gets about a second of work. A worker with a quarter of all
+//! slots never gets more than a quarter of the waiting events, so that the other workers do not stay idle.
 //!
 //! A suspect (see `work_queue`) goes only to a worker that holds nothing, and that worker gets nothing else
 //! during the trial.
@@ -98,8 +98,8 @@ pub(crate) enum Allowance {
 #[derive(Debug, Default)]
 pub(crate) struct Workers {
     by_name: BTreeMap<Arc<str>, WorkerState>,
-    /// The worker that gets no more work, so that it can take the next suspect. Without that, workers with
-    /// several slots would never hold nothing.
+    /// The worker that gets no more work until it is idle, so that it can take the next suspect. A worker
+    /// with several slots would otherwise always have some batch.
     draining: Option<Arc<str>>,
     /// When any consumer last processed an event.
     last_success: Time,
@@ -198,23 +198,24 @@ impl Workers {
         // A batch without open events counts too. Its worker may still be running a transaction that an
         // administrator has set aside, or that another worker has finished.
         let is_idle = holding.batches == 0;
-        if !has_due_suspect || is_idle || !self.draining.as_deref().is_some_and(is_present) {
+        let needs_draining = has_due_suspect && !is_idle;
+        if !needs_draining || !self.draining.as_deref().is_some_and(is_present) {
             self.draining = None;
         }
         if is_idle {
-            Allowance::Anything
-        } else if holding.has_trial
-            || (has_due_suspect && self.draining.get_or_insert_with(|| Arc::clone(name)) == name)
-        {
-            Allowance::Nothing
-        } else {
-            Allowance::NoSuspect
+            return Allowance::Anything;
         }
+        if holding.has_trial {
+            return Allowance::Nothing;
+        }
+        let is_draining = needs_draining && self.draining.get_or_insert_with(|| Arc::clone(name)) == name;
+        if is_draining { Allowance::Nothing } else { Allowance::NoSuspect }
     }
 
     /// The most events that a worker should get, at least 1. `backlog` is the number of events that wait.
     pub(crate) fn choose_size(&self, report: &WorkerReport, backlog: usize, now: Time) -> usize {
         let pace = self.by_name.get(&report.name).and_then(|worker| worker.pace);
+        // How many events each slot can finish within the time that a batch should take.
         let rounds = pace.map_or(0, |pace| {
             let batch_time = (2 * pace.quickest_batch).clamp(BATCH_TIME_MIN, BATCH_TIME_MAX);
             (batch_time.as_micros() / pace.round.as_micros().max(1)) as usize
@@ -227,8 +228,8 @@ impl Workers {
         by_speed.min(share).max(1)
     }
 
-    /// A worker that has had its problem for this long, if all present workers have a problem and no consumer
-    /// has processed anything in that time.
+    /// If all present workers report a problem, returns the name and problem of one that has had it for
+    /// `duration`. Returns `None` if any consumer has processed an event in that time.
     pub(crate) fn find_common_problem(&self, duration: Duration, now: Time) -> Option<(&str, &str)> {
         let mut found = None;
         for (name, worker) in self.by_name.iter().filter(|(_, worker)| worker.is_present(now)) {

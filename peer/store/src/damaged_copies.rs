@@ -17,8 +17,8 @@ pub(crate) const DAMAGED_DIRECTORY: &str = "damaged";
 /// The file in the store's folder that lists the kept files that are [`Loss::HeldElsewhere`]. If this list is
 /// missing, every file counts as an only copy.
 const REPLACEABLE_FILE: &str = "replaceable";
-/// This many files are kept regardless of the disk space: the first one, from before anything was lost, and
-/// the latest ones, which show what still fails.
+/// This many files are kept regardless of the disk space. Beyond it, replaceable files are deleted. The
+/// oldest is from before anything was lost, and the latest show what still fails, so those go last.
 const USUAL_FILES: usize = 3;
 /// Further only copies are kept while all kept files take at most 1 / `ROOM_PARTS` of the space that is left
 /// for transactions (guess).
@@ -86,8 +86,8 @@ pub(crate) fn keep(folder: &Folder, mut segments: Vec<(Loss, FileName)>) -> Vec<
 }
 
 fn link(folder: &Folder, directory: &Path, file: &str) -> bool {
-    // A link has no data (0 bytes), but the directory needs space. On a full disk, the loan releases the
-    // store's reserve.
+    // A link has no data (0 bytes), but the directory needs space. On a full disk, `lend` releases the
+    // store's reserve until `_loan` is dropped.
     let _loan = folder.room.lend(0);
     sorcha_pki::files::make_directory(directory).is_ok()
         && std::fs::hard_link(folder.path().join(file), directory.join(file)).is_ok()

@@ -18,9 +18,9 @@ pub struct CursorFilter {
     /// Further registers, with `*` for any text.
     #[prost(string, repeated, tag = "3")]
     pub patterns: Vec<String>,
-    /// Whether the subscriber has asked for the patterns; otherwise they come from its rights. It does not
-    /// affect matching. If it is set, a member of a matching private register takes the cursor over from a
-    /// serving peer that lacks that register.
+    /// True if the subscriber has asked for the patterns, and false if they come from its access rights.
+    /// This affects only failover: if it is true and the serving peer lacks a matching private register, a
+    /// member of that register takes the cursor over.
     #[prost(bool, tag = "4")]
     pub has_requested_patterns: bool,
 }
@@ -34,7 +34,7 @@ impl CursorFilter {
         is_wanted && self.matches_origin(origin)
     }
 
-    /// Whether the subscriber wants transactions that this peer has published.
+    /// Whether the subscriber wants transactions that `origin` has published.
     pub fn matches_origin(&self, origin: &PeerId) -> bool {
         self.origins.is_empty() || self.origins.iter().any(|wanted| wanted.as_ref() == origin.as_bytes())
     }

@@ -3,8 +3,8 @@
 //!
 //! One append-only log of segments is the source of truth. The *writer* thread appends operations in groups,
 //! and answers them after the group's sync. Reads run concurrently. The store trusts its callers to have
-//! verified what they write. At each start the positions jump to a value that follows from the current time,
-//! so some are never assigned.
+//! verified what they write. At each start, positions jump forward to a value that is computed from the
+//! clock, so some positions are never assigned.
 //!
 //! This file is the whole interface: [`Store`] for a running peer, and [`check`], [`read_stats`], [`repair`]
 //! and [`import()`] for a stopped one. Behind it, from the bottom up:
@@ -138,8 +138,8 @@ impl Store {
         Self::open_at(options, None)
     }
 
-    /// Like [`Self::open`], but the positions of this run continue from the time `begin` instead of the
-    /// current time. With `None`, they continue from the last position without a jump.
+    /// Like [`Self::open`], but computes the jump of the positions from `begin` instead of the current time.
+    /// With `None`, they continue from the last position without a jump.
     pub fn open_at(
         options: &StoreOptions,
         begin: Option<WallTime>,
@@ -335,7 +335,7 @@ impl Store {
     /// Accepts the loss of the damaged transactions that are missing now, so that they no longer count as
     /// missing.
     pub async fn accept_loss(&self) -> Result<(), StoreFault> {
-        // A settled position no longer counts as missing. `Some(false)` also accepts a loss of unknown size.
+        // `is_uncounted: Some(false)` also accepts a loss of unknown size.
         let settled = (&self.shared.contents.lock().state.losses.missing).into();
         let accepted = LossRecord { settled, is_uncounted: Some(false), ..LossRecord::default() };
         self.shared.push_and_wait(WriteOperation::record_losses(accepted)).await.map(drop)
@@ -663,9 +663,8 @@ impl Store {
         self.read_contents(|contents| contents.state.cursors.get(name).map(|cursor| cursor.positions.clone()))
     }
 
-    /// Whether a track has already acknowledged this position, which happens when a lost transaction is
-    /// stored again. Always false if no lost transaction has returned since the store was opened. Does not
-    /// block.
+    /// Whether a track has already acknowledged this position. That happens when a lost transaction returns,
+    /// so the result is false if none has returned since the store was opened. Does not block.
     pub fn is_repeat_for(&self, cursor: &str, track: TrackId, position: u64) -> bool {
         if self.shared.damage.returned() == 0 {
             return false;

@@ -1,7 +1,8 @@
-//! Copies an *old* store (the database and journal of version 0.1.0) into a new store that is open.
-//! Everything goes through the new store's writer thread: first the transactions at their old positions, then
-//! the rest of the database, and last the journal, whose operations are applied as version 0.1.0 would have
-//! done.
+//! Copies an *old* store (of version 0.1.0) into a new store that is open. An old store is a database and a
+//! *journal*, a write-ahead log with numbered groups of operations that the database may lack.
+//!
+//! Everything goes through the new store's writer thread. `copy_transactions` copies the transactions to
+//! their old positions. `copy_state` then copies the rest of the database, and replays the journal.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -35,12 +36,11 @@ const LOST_GROUPS_MAX: u64 = 65_536;
 /// `retention.idempotencyKeys` allows; the next start sets the real lifetime.
 const KEY_AGE_MS: u64 = 365 * 24 * 60 * 60 * 1000;
 
-/// Room for what follows the keys: cursors, registers, snapshots and the marker (guess).
+/// Disk space for what is written after the idempotency keys, such as cursors and snapshots (guess).
 const STATE_BYTES: u64 = 4 * MIB;
 
 /// Estimates the disk space for what is copied after the database's transactions: idempotency keys, state
-/// and journal. An index is written only if it leaves this much free, and otherwise once the old store is
-/// gone.
+/// and journal. An index that would leave less space free is postponed until the old store is deleted.
 pub(super) fn estimate_rest_bytes(old: &OldStore) -> u64 {
     let journal = old.journal.iter().flat_map(|group| group.operations.iter().flatten());
     let journal_bytes: usize = journal.map(WriteOperation::bytes).sum();
@@ -126,7 +126,8 @@ impl<'a> Copier<'a> {
             let OldTransaction { position, envelope, body, received } = transaction;
             count += 1;
             on_transaction(count, has_damage)?;
-            // The writer must have stored the earlier record before it can move that transaction.
+            // This transaction was already copied to an earlier position. The writer must have stored that
+            // record before it can move the transaction here.
             if placement.moved_from.is_some() {
                 self.send_records()?;
             }
@@ -160,8 +161,8 @@ impl<'a> Copier<'a> {
         let state = std::mem::take(&mut old.state);
         let kept = self.shared.contents.lock().state.positions.kept();
         let mut summary = state.summary;
-        // Each start of the peer skips the positions `last + 1..=head`. A repair by version 0.1.0 may have
-        // mistaken other rows for starts, so keep only those that skip no transaction.
+        // At each start of the peer, positions jump over `last + 1..=head`. A repair by version 0.1.0 may
+        // have recorded false starts, so keep only those that jump over no transaction.
         summary.starts.retain(|head, last| *last < *head && kept.range_cardinality(*last + 1..=*head) == 0);
         self.write(Change::Restore(Box::new(summary)))?;
         self.send(state.cursors.into_iter().map(|cursor| WriteOperation::Acknowledge {
@@ -186,8 +187,9 @@ impl<'a> Copier<'a> {
 
         for group in std::mem::take(&mut old.journal) {
             self.wait()?;
-            // If the journal records no heads, skip as many positions as the lost groups may have assigned,
-            // because subscribers may have acknowledged those positions.
+            // Subscribers may have acknowledged the positions of a lost group, so these must be skipped.
+            // `group.head` is the last position before this group. If the journal is too old to record it,
+            // assume that each lost group was full.
             let lost_groups =
                 if has_heads { 0 } else { (group.number - last_intact - 1).min(LOST_GROUPS_MAX) };
             // A damaged group counts as lost when the next group is applied.
@@ -220,7 +222,8 @@ impl<'a> Copier<'a> {
 
     /// Continues after positions whose groups are missing in the journal.
     fn skip_to(&mut self, head: u64) -> Result<(), OpenError> {
-        // A label without an origin tells every subscriber that it may have missed transactions up to here.
+        // A `RemovedLabel` without an origin says that any transaction up to `head` may have been removed, so
+        // subscribers are told of a gap.
         let removed_labels = vec![RemovedLabel { position: head, ..RemovedLabel::default() }];
         self.write(Change::Restore(Box::new(Summary { head, removed_labels, ..Summary::default() })))
     }

@@ -69,7 +69,7 @@ pub(crate) fn open_old(directory: &Path) -> Result<Option<OldStore>, OpenError> 
     if has_old { OldStore::open(directory) } else { Ok(None) }
 }
 
-/// Fails where a peer would not start because an old store lies beside the one of this format.
+/// Fails if the directory has both an old and a current store. A peer would refuse to start there.
 pub(crate) fn check_one_store(directory: &Path) -> Result<(), OpenError> {
     let store = directory.join(STORE_FOLDER);
     let may_have_two = store.exists() && !store.join(COPIED_FILE).exists() && !marker::exists(directory);
@@ -129,8 +129,8 @@ pub(crate) fn prepare(
         }
         return Ok(Findings::default());
     }
-    // Without a journal, a file beside the store that cannot be read is the marker: damaged, or restored by
-    // root.
+    // The marker has the name of the database, and no journal. If that file cannot be opened, it may be a
+    // marker that is damaged, or that belongs to root after a restore.
     let may_be_marker = store.exists() && !directory.join(JOURNAL_FILE).exists();
     let old = match has_database.then(|| OldStore::open(directory)) {
         Some(Err(OpenError::Foreign { .. })) if may_be_marker => None,
@@ -138,8 +138,7 @@ pub(crate) fn prepare(
         old => old.transpose()?.flatten(),
     };
     let mut findings = Findings::default();
-    // `old` is `None` if there is no database, or only the marker. An old store is imported unless a peer may
-    // have run on a new store beside it. Two stores are refused, unless the old one is empty.
+    // `old` is `None` if there is no database, or only the marker.
     match old {
         Some(old) if !store.exists() => return import(directory, old, settings, progress),
         Some(old) if store.join(COPIED_FILE).exists() => {
@@ -149,8 +148,9 @@ pub(crate) fn prepare(
             std::fs::rename(&store, directory.join(NEW_STORE_FOLDER)).map_err(failed)?;
             return import(directory, old, settings, progress);
         }
+        // A peer may have run on the new store, so an import must not replace it.
         Some(old) if !is_empty(&old) => return Err(two_stores(directory)),
-        // The marker is missing or damaged.
+        // Only the marker needs to be written: it is missing or damaged, or an empty old store has its name.
         _ if store.exists() => {}
         _ => {
             if has_database {
@@ -268,8 +268,8 @@ fn open_new(new: &Path, old: &OldStore, settings: &Settings) -> Result<(Arc<Shar
 fn resume(new: &Path, old: &OldStore, settings: &Settings) -> Option<Arc<Shared>> {
     let (shared, findings) = open_new(new, old, settings).ok()?;
     let contents = shared.contents.lock();
-    // A vacated position is expected only where a transaction is set aside. Any other had a transaction that
-    // was dropped as incomplete or has moved, and counts as a gap.
+    // Setting a transaction aside vacates its position, which is no gap. At any other vacated position, a
+    // transaction was dropped as incomplete or has moved.
     let is_whole = !findings.has_damage()
         && contents.state.positions.vacated.is_subset(&contents.state.positions.set_aside);
     drop(contents);

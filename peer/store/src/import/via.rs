@@ -1,6 +1,9 @@
-//! Makes room for an import on a disk that cannot hold both stores: the old files move to a folder on another
-//! disk, and links take their place. Each file is replaced in one step after its copy was compared, so that
-//! version 0.1.0 can run at any point.
+//! `sorcha-peer store import --via FOLDER`, for a disk that cannot hold both the old store of version 0.1.0
+//! and its converted copy. The old files move to `FOLDER` on another disk, and symbolic links take their
+//! place. After the import, the moved files are deleted.
+//!
+//! A link replaces its file atomically, once the copy is verified. Version 0.1.0 can therefore still start
+//! after an interruption at any point.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -18,7 +21,7 @@ use crate::room::{DiskSpace, MIB};
 
 const COMPARED_BYTES: u64 = 1024 * 1024;
 
-/// The place on another disk for the old files of one state directory.
+/// The place on another disk for the old files of the state directory `directory`.
 pub(crate) struct Detour {
     directory: PathBuf,
     /// A subfolder of `--via`. Its name has a hash of `directory`, so that several peers can share `--via`.
@@ -88,7 +91,7 @@ impl Detour {
         self.folder.join(format!("{file}{UNFINISHED_SUFFIX}"))
     }
 
-    /// Fails if the folder has another file of this name, which may be all that is left of the store.
+    /// Fails if the move would overwrite a different file. That file may be all that is left of the store.
     fn check_unused(&self, file: &str) -> Result<(), OpenError> {
         let original = self.directory.join(file);
         let moved = self.folder.join(file);
@@ -133,8 +136,8 @@ impl Detour {
         targets.filter(|target| target.starts_with(&self.folder)).collect()
     }
 
-    /// Deletes the files that were imported, unless a link still leads to them, as that of a damaged store
-    /// does. Returns a note if the folder has other files.
+    /// Deletes the moved files that were imported. A file stays if a link still leads to it, because an
+    /// import keeps the files of a damaged store. Returns a note for the user if the folder has other files.
     pub(crate) fn remove_imported(&self, imported: &BTreeSet<PathBuf>) -> Option<String> {
         let linked = self.linked_files();
         for file in imported.difference(&linked) {

@@ -1,5 +1,6 @@
-//! The index entries of a log segment, and how they are made: from records as they are written
-//! (`EntryMaker`), or from a scan of the segment's file (`EntryCollector`).
+//! An `Entry` is what the index knows about one transaction: its own `Row`, and a `Label` that it shares with
+//! others. Entries are made from records as they are written (`EntryMaker`), or from a scan of a segment's
+//! file (`EntryCollector`).
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -97,7 +98,6 @@ pub(crate) struct EntryMaker {
 }
 
 impl EntryMaker {
-    /// The entry of a transaction that was written at `extent`.
     pub(crate) fn written(&mut self, transaction: &Transaction, extent: Extent) -> Entry {
         let envelope = &transaction.envelope;
         let header = transaction.envelope.header();
@@ -262,11 +262,11 @@ impl EntryCollector {
     pub(crate) fn finish(self, scan: &ScanResult) -> (Entries, Vec<Row>) {
         let mut entries = self.entries;
         let mut incomplete = Vec::new();
-        // The length of the shared frame that was first written at the offset `name`, if a copy is intact.
+        // The length of the shared frame that was first written at `offset`, if a copy is intact.
         let shared_bytes =
-            |name, kind| Some(scan.shared.get(&name).filter(|frame| frame.kind == kind)?.content.len());
+            |offset, kind| Some(scan.shared.get(&offset).filter(|frame| frame.kind == kind)?.content.len());
         for Candidate { mut entry, key, has_body, certificate, signature_end } in self.candidates {
-            let end_bytes = signature_end.map_or(Some(0), |name| shared_bytes(name, Kind::SignatureEnd));
+            let end_bytes = signature_end.map_or(Some(0), |offset| shared_bytes(offset, Kind::SignatureEnd));
             let has_certificate = shared_bytes(certificate, Kind::Certificate).is_some();
             if has_body
                 && has_certificate

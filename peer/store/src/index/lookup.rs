@@ -41,8 +41,8 @@ const COVERED: &[u8] = b"s";
 /// Merging begins when this many runs wait for their first merge. Each search has to check the filter of
 /// every such run.
 const UNMERGED_RUNS: u8 = 8;
-/// With this many unmerged runs, `write_run` merges before it adds another. A rebuild of the lookup merges no
-/// sooner, because that is quicker (guess).
+/// With this many unmerged runs, `write_run` merges before it adds another. A rebuild of the lookup leaves
+/// its runs unmerged until then, because merging less often is quicker (guess).
 const RUNS_BEFORE_FORCED_MERGE: usize = 32;
 /// The tree stores the number of a level's runs in one byte, and could not be opened again with more.
 const RUNS_MAX: usize = u8::MAX as usize;
@@ -282,7 +282,6 @@ impl Lookup {
         self.recent.lock().covered
     }
 
-    /// The number of ids and keys that are only in memory.
     pub(crate) fn recent_len(&self) -> usize {
         let recent = self.recent.lock();
         recent.ids.len() + recent.keys.len()
@@ -303,8 +302,8 @@ impl Lookup {
         let mut recent = self.recent.lock();
         recent.ids.extend(ids.map(|(id, position)| (shorten(&id), InSegment { value: position, segment })));
         for key in keys {
-            // A submission whose header is dated before its arrival has its key recorded twice (see
-            // `Planner::persist`). The later time counts.
+            // The log may have the key of one transaction twice: with the time in the header, and with the
+            // later time of arrival. The later time counts.
             let known = recent.keys.get(&key.digest).map(|entry| entry.value);
             if known.is_none_or(|known| known.id != key.id || known.accepted <= key.accepted) {
                 recent.keys.insert(key.digest, InSegment { value: key, segment });
@@ -454,7 +453,8 @@ impl Lookup {
     /// space only for those, so its demand does not grow with the stale entries while it waits for space.
     pub(crate) fn merge_all(&self, needed: Needed, entries: u64) -> Result<(), StoreError> {
         let Some(tree) = self.recent.lock().tree.clone() else { return Ok(()) };
-        let bytes = entries * tree.tables.disk_space().div_ceil(self.tree_len().max(1));
+        let bytes_per_entry = tree.tables.disk_space().div_ceil(self.tree_len().max(1));
+        let bytes = entries * bytes_per_entry;
         self.room.check(Purpose::Compaction, bytes)?;
         let _loan = self.room.lend_to_compaction(bytes);
         tree.merge(needed, || tree.tables.major_compact(TABLE_BYTES, SeqNo::MAX))

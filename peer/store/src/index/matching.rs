@@ -21,9 +21,9 @@ use super::view::View;
 use crate::error::StoreError;
 use crate::filter::CursorFilter;
 
-/// If a table has more labels than this, and the filter does not just name registers, only the labels of the
-/// rows that are read are matched. A reader would otherwise match all labels for each of its batches (guess:
-/// as many as a scan reads rows at a time).
+/// A search matches all labels of a table in advance if there are at most this many. With more, it matches a
+/// label only when it reads a row with that label, because each batch of a subscriber would repeat the work
+/// (guess: as many as a scan reads rows at a time).
 const LABELS_AT_ONCE_MAX: u32 = 1024;
 
 /// The order in which a search goes through the positions.
@@ -136,8 +136,7 @@ impl<'a> Matcher<'a> {
         Some(matching.map(|entry| entry.row.position))
     }
 
-    /// Finds all labels of a table that match.
-    fn labels(&self, table: &Table) -> Result<MatchingLabels, StoreError> {
+    fn match_labels(&self, table: &Table) -> Result<MatchingLabels, StoreError> {
         let mut matching = MatchingLabels { is_match: vec![false; table.label_count() as usize], rows: 0 };
         let mut candidates = Vec::new();
         if self.is_by_name() {
@@ -180,7 +179,8 @@ impl<'a> Matcher<'a> {
         for part in view.parts().iter().filter(|part| part.last > cursor.position) {
             let mut unread = unacknowledged(&part.held, cursor);
             for (matcher, state) in earlier {
-                let passed = matcher.select(part, &(&unread - unacknowledged(&unread, state)))?;
+                let acknowledged_earlier = &unread - unacknowledged(&unread, state);
+                let passed = matcher.select(part, &acknowledged_earlier)?;
                 passed_earlier += passed.len();
                 unread -= passed;
             }
@@ -190,7 +190,7 @@ impl<'a> Matcher<'a> {
                 continue;
             }
             let table = part.table();
-            let labels = self.labels(table)?;
+            let labels = self.match_labels(table)?;
             // If all rows match, none match, or all are unread, the count needs no scan of the rows.
             if labels.rows == table.positions.len() {
                 count += unread.len();
@@ -228,8 +228,8 @@ impl<'a> Matcher<'a> {
                 Direction::Descending => other.cmp(one),
             });
             found.truncate(limit);
-            // The search cannot stop at the limit: a replaced record lies in a later part, so other parts may
-            // have positions between those found. Narrow the range instead.
+            // Parts can overlap, because a record that replaces an older one keeps the old position. The
+            // search therefore cannot stop at the limit, and narrows the range instead.
             if let Some(last) = found.last().filter(|_| found.len() == limit) {
                 match direction {
                     Direction::Ascending => to = *last,
@@ -254,7 +254,7 @@ impl<'a> Matcher<'a> {
         let table = part.table();
         let mut found = Vec::new();
         let is_cheap = self.is_by_name() || table.label_count() <= LABELS_AT_ONCE_MAX;
-        let labels = is_cheap.then(|| self.labels(table)).transpose()?;
+        let labels = is_cheap.then(|| self.match_labels(table)).transpose()?;
         let mut cache = LabelCache::new(table);
         let limit = labels.as_ref().map_or(limit, |labels| limit.min(labels.rows as usize));
         let mut steps = Table::scan_steps(table.slots(from, to));
@@ -307,7 +307,8 @@ impl<'a> Matcher<'a> {
     ) -> Result<(), StoreError> {
         let table = part.table();
         // If the filter skips the whole table, use the ranges of sequence numbers that it has stored.
-        if table.header.has_runs && from <= part.first && part.last <= to && self.labels(table)?.rows == 0 {
+        let covers_part = from <= part.first && part.last <= to;
+        if table.header.has_runs && covers_part && self.match_labels(table)?.rows == 0 {
             let all = table.sequence_runs()?.into_iter();
             runs.add_runs(
                 all.filter(|run| self.filter.matches_origin(&run.origin)),

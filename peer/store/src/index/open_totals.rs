@@ -60,7 +60,6 @@ pub(crate) enum EntryChange {
     Removed,
 }
 
-/// The name and total of each open register that has transactions.
 #[derive(Default)]
 pub(crate) struct OpenTotals {
     registers: HashMap<RegisterId, (Arc<str>, OpenTotal)>,
@@ -130,7 +129,6 @@ impl OpenTotals {
     }
 }
 
-/// Caches the totals once a reader has asked for them.
 pub(crate) enum OpenTotalsCache {
     /// No reader has asked yet, or the last count was discarded.
     Empty,

@@ -4,6 +4,9 @@
 //!
 //! Each position is kept by at most one part, the one with its current record. A part that a reader shares is
 //! copied before it is changed.
+//!
+//! Reconciliation asks a part for the fingerprint of a range of ranks. To answer without reading every row,
+//! the part subtracts two *running sums*: stored fingerprints of all rows before a given rank.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry as MapEntry;
@@ -208,7 +211,7 @@ impl Part {
         self.held.len() == row_count
     }
 
-    /// The entries in memory, or `None` if the part is sealed.
+    /// Returns `None` if the part is sealed.
     pub(crate) fn entries(&self) -> Option<&Entries> {
         if let Rows::Memory(rows) = &self.rows { Some(&rows.entries) } else { None }
     }
@@ -290,8 +293,7 @@ impl Part {
         })
     }
 
-    /// Finds the first row in `ranks` whose position `is_wanted`, and returns it with the index of its label.
-    /// Advances `ranks` past that row.
+    /// Finds the first row in `ranks` whose position `is_wanted`, and advances `ranks` past that row.
     pub(crate) fn next_row(
         &self,
         order: Order,

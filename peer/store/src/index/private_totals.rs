@@ -14,7 +14,6 @@ use super::view::View;
 use crate::error::StoreError;
 use crate::log::record::Visibility;
 
-/// What the store has of one private register.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct PrivateTotal {
     /// The fingerprint of the held transactions.
@@ -37,7 +36,6 @@ impl PrivateTotal {
     }
 }
 
-/// The total of each private register that has transactions.
 #[derive(Default, PartialEq, Eq)]
 pub(crate) struct PrivateTotals(BTreeMap<RegisterId, PrivateTotal>);
 

@@ -12,8 +12,7 @@
 //! the fingerprint is the difference of two running sums from its table. The cost therefore grows with the
 //! number of segments that a bound cuts, and not with the number of transactions.
 //!
-//! The word "part" has a second meaning here: in `RangeQuery::parts`, `RangeDetail::Parts`, `PARTS_MAX` and
-//! `split`, it is a subrange of the query.
+//! In `RangeQuery::parts` and `RangeDetail::Parts`, the word "part" means a subrange, and not a `Part`.
 
 use std::ops::Range;
 
@@ -32,7 +31,7 @@ use super::view::View;
 use crate::error::StoreError;
 
 /// The most subranges in one answer, however many the query asks for.
-const PARTS_MAX: u32 = 1024;
+const SUBRANGES_MAX: u32 = 1024;
 
 /// A register that a query selects.
 pub(crate) struct Selected {
@@ -292,42 +291,41 @@ fn split(
     spans: &[(Span, Fingerprint)],
     count: u64,
 ) -> Result<Vec<(SyncBound, Fingerprint)>, StoreError> {
-    let wanted = u64::from(query.parts.clamp(1, PARTS_MAX)).min(count);
+    let wanted = u64::from(query.parts.clamp(1, SUBRANGES_MAX)).min(count);
     // A cut may miss its ideal place by this many transactions, a quarter of a subrange. That saves most
     // steps of the search in `take_first`.
     let tolerance = count / (4 * wanted);
     // The number of transactions before each cut: 25, 50 and 75 for 100 transactions in four subranges.
-    let mut ends = (1..wanted).map(|part| count * part / wanted).peekable();
-    // `parts` has the finished subranges, and `part` is the one being filled. `before` counts the
-    // transactions in both. In the loop, `rest` has the span's transactions that are in neither yet. A cut
-    // within `tolerance` of a span's beginning is made at that beginning, which needs no search.
-    let mut parts = Vec::new();
-    let mut part = Fingerprint::default();
-    let mut before = 0;
+    let mut ends = (1..wanted).map(|cut| count * cut / wanted).peekable();
+    let mut finished = Vec::new();
+    let mut current = Fingerprint::default();
+    // The number of transactions in the `finished` subranges and in the `current` one.
+    let mut assigned = 0;
     for (span, fingerprint) in spans {
-        let mut rest = *fingerprint;
+        let mut unassigned = *fingerprint;
         let mut slices = None;
-        while let Some(end) = ends.next_if(|end| end + tolerance < before + rest.count) {
-            let bound = if end <= before + tolerance {
+        while let Some(end) = ends.next_if(|end| end + tolerance < assigned + unassigned.count) {
+            // A cut within `tolerance` of the span's beginning is made there, which needs no search.
+            let bound = if end <= assigned + tolerance {
                 span.from
             } else {
                 let slices = match &mut slices {
                     Some(slices) => slices,
                     None => slices.insert(span.slices(view)?),
                 };
-                let (bound, taken) = take_first(slices, end - before, tolerance)?;
-                part.merge(&taken);
-                rest.subtract(&taken);
-                before += taken.count;
+                let (bound, taken) = take_first(slices, end - assigned, tolerance)?;
+                current.merge(&taken);
+                unassigned.subtract(&taken);
+                assigned += taken.count;
                 bound
             };
-            parts.push((span.bound(bound), std::mem::take(&mut part)));
+            finished.push((span.bound(bound), std::mem::take(&mut current)));
         }
-        part.merge(&rest);
-        before += rest.count;
+        current.merge(&unassigned);
+        assigned += unassigned.count;
     }
-    parts.push((query.upper, part));
-    Ok(parts)
+    finished.push((query.upper, current));
+    Ok(finished)
 }
 
 /// Removes the first `count` transactions, give or take `tolerance`, from the slices. The slices must have

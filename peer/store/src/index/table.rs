@@ -1,5 +1,9 @@
 //! Reads a *table*, the index file of one segment. A table never changes, so it lists all transactions of its
 //! segment, including those that have been removed since.
+//!
+//! A table is a header followed by `Section`s, which are arrays of fixed-width items. The rows are stored by
+//! position. For each [`Order`], a further section lists their slots, so a rank leads to a slot, and the slot
+//! to a row. Each row has the index of its label.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -171,7 +175,6 @@ impl Table {
     }
 }
 
-/// Rows.
 impl Table {
     pub(crate) fn row(&self, slot: u32) -> Result<TableRow, StoreError> {
         self.item(Section::Rows, slot)
@@ -203,7 +206,6 @@ impl Table {
     }
 }
 
-/// Orders.
 impl Table {
     pub(crate) fn ranks(&self, order: Order) -> Range<u32> {
         0..self.count::<u32>(order.slots())
@@ -235,7 +237,6 @@ impl Table {
     }
 }
 
-/// Labels.
 impl Table {
     pub(crate) fn label_count(&self) -> u32 {
         self.count::<LabelRow>(Section::Labels)

@@ -1,9 +1,8 @@
 //! Builds the bytes of a segment's table from its entries; `table_format` describes the result. The same
 //! records always give the same bytes, so a table can be checked by building it again.
 //!
-//! A table lets the store answer queries without scanning the segment. It is built when a segment is sealed
-//! or rewritten, and when recovery scans a segment. Slots index `entries.transactions`, which are sorted by
-//! position. The table's other orders are lists of slots.
+//! A table is built when a segment is sealed or rewritten, and when recovery scans a segment. Slots index
+//! `entries.transactions`, which are sorted by position. The table's other orders are lists of slots.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,5 +1,6 @@
-//! The format of a table. It consists of its id (a hash of the rest), the length of its [`TableHeader`], that
-//! header, and the [`Section`]s. Each section is an array of items of one width. Numbers are little-endian.
+//! The format of a *table*, the index file of one segment. It consists of its id (a hash of the rest), the
+//! length of its [`TableHeader`], that header, and the [`Section`]s. Each section is an array of items of one
+//! width. Numbers are little-endian.
 //!
 //! Each transaction has a *row*, with its position, id, publication time and place in the segment. Its
 //! register, origin and incarnation are in a *label*, which many rows share. The rows are stored by position,
@@ -88,13 +89,11 @@ pub(crate) struct TableHeader {
     pub(super) open_bytes: u64,
     #[prost(uint64, tag = "6")]
     pub(super) private_bytes: u64,
-    /// The earliest publication time of any transaction.
     #[prost(uint64, tag = "7")]
     pub(super) oldest_unix_ms: u64,
     /// The earliest publication time of an open transaction.
     #[prost(uint64, tag = "8")]
     pub(super) oldest_open_unix_ms: u64,
-    /// The latest publication time of any transaction.
     #[prost(uint64, tag = "9")]
     pub(super) newest_unix_ms: u64,
     /// The size of all transactions in the segment, including those that a later record has replaced.

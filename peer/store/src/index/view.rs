@@ -1,4 +1,5 @@
-//! The view of the index: its changes, and the queries that span several parts.
+//! A `View` is the whole index of the log: the list of its [`Part`]s, each of which covers one segment or a
+//! stretch of the open segment. This file has the changes to that list, and the queries over several parts.
 //!
 //! A reader clones the view, which is cheap, and then needs no lock, because the writer copies whatever a
 //! reader shares before changing it.
@@ -50,7 +51,6 @@ pub(crate) struct AffectedEntries {
 #[derive(Clone, Default)]
 pub(crate) struct View(Arc<Vec<Arc<Part>>>);
 
-/// Changes.
 impl View {
     pub(crate) fn new(parts: Vec<Part>) -> Self {
         Self(Arc::new(parts.into_iter().map(Arc::new).collect()))
@@ -64,9 +64,9 @@ impl View {
     /// another segment, or already has `entries_max` transactions or keys.
     fn last_part(&mut self, segment: &Arc<Segment>, entries_max: usize) -> &mut Part {
         let has_room = |entries: &Entries| entries.transactions.len().max(entries.keys.len()) < entries_max;
-        let is_open =
+        let can_append =
             |last: &Arc<Part>| last.segment.name == segment.name && last.entries().is_some_and(has_room);
-        if !self.0.last().is_some_and(is_open) {
+        if !self.0.last().is_some_and(can_append) {
             Arc::make_mut(&mut self.0).push(Arc::new(Part::empty(Arc::clone(segment))));
         }
         self.part_mut(self.0.len() - 1)
@@ -125,7 +125,6 @@ impl View {
     }
 }
 
-/// Queries.
 impl View {
     pub(crate) fn parts(&self) -> &[Arc<Part>] {
         &self.0
@@ -164,11 +163,12 @@ impl View {
         totals
     }
 
+    /// The parts that have transactions of open registers. They need not belong to the open segment.
     pub(crate) fn open_parts(&self) -> impl Iterator<Item = &Arc<Part>> {
         self.0.iter().filter(|part| part.totals.open.count > 0)
     }
 
-    /// The publication time of the oldest open transaction.
+    /// The publication time of the oldest transaction in an open register.
     pub(crate) fn oldest_open(&self) -> Option<WallTime> {
         self.open_parts().map(|part| part.times.oldest_open).min()
     }
@@ -225,6 +225,7 @@ impl View {
         parts.sort_by_key(|part| part.times.oldest);
         let mut oldest: Vec<Entry> = Vec::new();
         for part in parts {
+            // Once the list is full, a part that begins after its last entry cannot change it.
             if oldest.len() == limit
                 && oldest.last().is_none_or(|last| last.row.key.published < part.times.oldest)
             {
@@ -311,8 +312,8 @@ impl View {
             let labels = part.table().label_rows(part.table().private_labels()?)?;
             for labels in labels.chunk_by(|one, next| one.register == next.register) {
                 let Some(update) = saved.get(&labels[0].register.id) else { continue };
-                // A label also counts set-aside and removed transactions, so a label that is not allowed
-                // proves nothing. Check the held entries.
+                // If each label's highest number is allowed, all are. Otherwise check the held entries,
+                // because that number may belong to a transaction that was set aside or removed.
                 if labels.iter().any(|label| !update.allows(&label.origin, highest_number(label))) {
                     let held = read_register(part, labels, |position| part.held.contains(position))?;
                     let is_invalid = |entry: &Entry| !update.allows(&entry.label.origin, entry.number());
@@ -323,8 +324,8 @@ impl View {
         Ok(found)
     }
 
-    /// Finds the parts whose `times.oldest_open` is too low after removals, and returns each with the exact
-    /// time. Checks only parts whose bound is at most `removed_until`.
+    /// A removal leaves a part's `times.oldest_open` unchanged, so that bound may be too early. Returns each
+    /// such part with the exact time. Checks only parts whose bound is at most `removed_until`.
     pub(crate) fn find_oldest_open(
         &self,
         removed_until: WallTime,
@@ -347,9 +348,8 @@ impl View {
     }
 }
 
-/// The entries of a private register that a part keeps, highest position first. As a shortcut, returns
-/// nothing if the part has nothing set aside and no transaction of a wanted origin. Otherwise the entries of
-/// all origins are returned.
+/// The entries of a private register that a part keeps, highest position first. `is_wanted` does not filter
+/// them. It only lets the read skip a part that has nothing set aside and no transaction of a wanted origin.
 pub(crate) fn read_newest_first(
     part: &Part,
     register: RegisterId,

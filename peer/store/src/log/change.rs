@@ -258,8 +258,7 @@ pub(crate) struct Summary {
     pub(crate) floor_unix_ms: u64,
     #[prost(uint64, tag = "4")]
     pub(crate) key_age_ms: u64,
-    /// For each start of the peer: the position before its first one, and the last position assigned before
-    /// the start.
+    /// The jump of the positions at each start of the peer: `RunBegin::head` -> `RunBegin::last_position`.
     #[prost(btree_map = "uint64, uint64", tag = "5")]
     pub(crate) starts: BTreeMap<u64, u64>,
     /// Positions with a transaction that readers get.
@@ -284,9 +283,9 @@ pub(crate) struct Summary {
     pub(crate) removed_numbers: Vec<RemovedNumber>,
     #[prost(message, optional, tag = "19")]
     pub(crate) losses: Option<LossRecord>,
-    /// The numbers of the segments (not positions) that contain no reason why a private transaction was
-    /// parked. A reason may quote an erased body, so a purge searches all other segments. Older records lack
-    /// this field.
+    /// A cursor records why it has parked a private transaction. That reason may quote the body, so a purge
+    /// must search for it. This set has the numbers of the segments (not positions) that contain no such
+    /// reason, and which a purge can skip. Older records lack this field.
     #[prost(message, optional, tag = "24")]
     pub(crate) without_reasons: Option<PositionSet>,
     /// The sequence numbers that retention has removed. Older records lack this field.
@@ -302,8 +301,8 @@ pub(crate) struct LossRecord {
     /// The positions of the transactions that become missing.
     #[prost(message, required, tag = "1")]
     pub(crate) missing: PositionSet,
-    /// Lost positions that were found after the peer's last run had ended, so no reader has been told of a
-    /// gap there. The transactions can return to these positions.
+    /// Positions whose loss was found after the peer had stopped. No reader has been told of a gap there, so
+    /// the transactions can return to these positions.
     #[prost(message, required, tag = "2")]
     pub(crate) unseen: PositionSet,
     /// Lost positions whose transactions no other peer was known to hold.
@@ -329,7 +328,6 @@ impl From<LossRecord> for Change {
     }
 }
 
-/// A missing transaction, and the position that it had.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct LostId {
     #[prost(bytes = "vec", tag = "1")]

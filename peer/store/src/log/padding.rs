@@ -26,9 +26,7 @@ const PAGE_BYTES: usize = 4096;
 
 #[derive(Default)]
 pub(super) struct Padding {
-    /// The number of consecutive small groups up to now.
-    small_groups: u64,
-    /// The offset at which the padding ends.
+    small_groups_in_a_row: u64,
     end: u64,
     /// The file may have padding now, or after a power failure.
     may_be_on_disk: bool,
@@ -42,14 +40,14 @@ impl Padding {
     /// previous padding is used up and enough small groups have come in a row.
     pub(super) fn extend(&mut self, file: &FileWriter, group: Range<u64>) -> Result<(), StoreError> {
         let is_small = group.end - group.start <= SMALL_GROUP_BYTES_MAX;
-        self.small_groups = if is_small { self.small_groups + 1 } else { 0 };
-        if self.is_finished || self.small_groups < SMALL_GROUPS_MIN || group.end <= self.end {
+        self.small_groups_in_a_row = if is_small { self.small_groups_in_a_row + 1 } else { 0 };
+        if self.is_finished || self.small_groups_in_a_row < SMALL_GROUPS_MIN || group.end <= self.end {
             return Ok(());
         }
         self.end = group.end;
         self.may_be_on_disk = true;
-        // Page by page: Linux caches a larger write as one folio, and would count all of it as dirty for each
-        // group.
+        // Write page by page. Linux caches a larger write as one unit (a folio), and would count all of it as
+        // dirty whenever a group overwrites a part of it.
         for _ in 0..PADDING_BYTES_MAX / PAGE_BYTES as u64 {
             let rest_of_page = &[FILLER; PAGE_BYTES][self.end as usize % PAGE_BYTES..];
             file.write(self.end, rest_of_page)?;
@@ -61,7 +59,7 @@ impl Padding {
     /// Called when a failed group is cut off the file, which also removes the padding. The retry gets no
     /// padding, because the disk may be full.
     pub(super) fn reset(&mut self) {
-        self.small_groups = 0;
+        self.small_groups_in_a_row = 0;
         self.end = 0;
     }
 

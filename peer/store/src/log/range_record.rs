@@ -2,7 +2,8 @@
 //! numbers for failover.
 //!
 //! The numbers within a stream are consecutive, so they are stored as ranges for each stream. The number of
-//! ranges is limited: of ranges that were *evicted* to keep that limit, only a position and a time remain.
+//! ranges is limited, so the oldest are *evicted*. For all evicted ranges together, the record keeps only the
+//! last position and the latest publication time.
 
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::sequence::{Series, Stream};

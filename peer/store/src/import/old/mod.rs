@@ -1,7 +1,9 @@
-//! Reads a store of formats 3 to 6: a redb database and its journal. Nothing here changes either file.
+//! Reads an *old* store, which version 0.1.0 wrote in one of the formats 3 to 6: a redb database and its
+//! *journal* (write-ahead log). Nothing here changes either file.
 //!
-//! Rows are read through the database's tables. Where those are damaged, `page_scan` looks for the rows in
-//! the raw pages.
+//! `OldStore::open` reads the journal and the state, such as cursors. The two `visit_` methods then read the
+//! transactions and the idempotency keys. Where the database's tables are damaged, `page_scan` looks for the
+//! rows in the raw pages. Damage is collected in `OldStore::findings`.
 
 mod checksum;
 pub(crate) mod journal;
@@ -60,7 +62,7 @@ impl Drop for SuspectDatabase {
 
 /// What [`open_tables`] has found.
 enum Tables {
-    /// The database is only the marker that stands beside a store of the current format.
+    /// The database is only the *marker*: a stub that keeps version 0.1.0 away from a current store.
     Marker,
     Readable {
         database: SuspectDatabase,
@@ -88,7 +90,7 @@ pub(crate) struct OldStore {
 }
 
 impl OldStore {
-    /// Opens the database of a state directory. `None`: it is the marker of a store of this format.
+    /// Opens the database of a state directory. Returns `None` if it is only the [marker](Tables::Marker).
     pub(crate) fn open(directory: &Path) -> Result<Option<Self>, OpenError> {
         let file = directory.join(DATABASE_FILE);
         let mut findings = Findings::default();
@@ -114,7 +116,8 @@ impl OldStore {
         let (database, format, state, pages) = match open_tables(&file, &mut findings)? {
             Tables::Marker => return Ok(None),
             Tables::Readable { database, format, mut state } => {
-                if metadata.len() <= VERIFIED_BYTES_MAX && !was_open(&file) && !has_valid_checksums(&file) {
+                let should_verify = metadata.len() <= VERIFIED_BYTES_MAX && !was_open(&file);
+                if should_verify && !has_valid_checksums(&file) {
                     findings.add_fault(FaultKind::Database, "a page does not match its checksum".to_owned());
                     // The rows of the outbox have no checksums of their own.
                     state.summary.is_outbox_lost = true;
@@ -167,14 +170,14 @@ impl OldStore {
         Ok(Some(Self { file, bytes, format, state, journal, findings, database, pages }))
     }
 
-    /// Changes whenever a released peer has run on the store.
+    /// A text that changes whenever version 0.1.0 has run on the store.
     pub(crate) fn fingerprint(&self) -> String {
         let OldState { store, group, summary, .. } = &self.state;
         format!("{store:?} {group} {} {} {}", summary.incarnation, summary.head, self.journal.len())
     }
 
     /// Calls `visit` for the intact transactions after `start`, ascending, and notes the others in
-    /// `findings`. Its last argument tells whether damage has been found so far.
+    /// `findings`. The last argument of `visit` tells whether damage has been found so far.
     pub(crate) fn visit_transactions(
         &mut self,
         start: ReadPoint,
@@ -263,6 +266,7 @@ fn open_tables(file: &Path, findings: &mut Findings) -> Result<Tables, OpenError
     // The file can be read as a whole, so further errors are those of single pages.
     hides_errors.store(true, Ordering::Relaxed);
     let (snapshot, _) = database.0.as_ref().expect("it was just opened");
+    // The format is 0 if the database lacks the `META` table of a store, or the format's entry in it.
     let format = attempt(|| {
         match snapshot
             .list_tables()?

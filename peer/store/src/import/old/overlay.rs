@@ -58,7 +58,7 @@ impl OverlayFile {
     }
 }
 
-/// The blocks of `length` bytes at `offset`: index, start within the block, and length.
+/// Splits a byte range into blocks. Yields each block's index, and the start and length of the range in it.
 fn blocks(offset: u64, length: usize) -> impl Iterator<Item = (u64, usize, usize)> {
     let end = offset + length as u64;
     (offset / BLOCK_BYTES..end.div_ceil(BLOCK_BYTES)).map(move |index| {

@@ -148,7 +148,7 @@ impl PageScan {
     /// Tries a page as a leaf of each table.
     fn add_page(&mut self, offset: u64, page: &[u8]) {
         let location = |value: &Range<usize>| offset + value.start as u64..offset + value.end as u64;
-        let rows = |key, value| leaf_rows(page, key, value).unwrap_or_default();
+        let rows = |key_width, value_width| leaf_rows(page, key_width, value_width).unwrap_or_default();
         // The log: position -> entry.
         for (key, value) in rows(Some(8), None) {
             let Some(position) = number(&page[key]) else { continue };
@@ -183,8 +183,8 @@ impl PageScan {
             }
         }
         for (key, value) in rows(Some(8), Some(8)) {
-            // A row of `starts`: the first position of a start is derived from the clock, and lies far above
-            // the last position before it.
+            // Starts of the peer: position to which the start has jumped -> last position before the start.
+            // The jump goes to the Unix time in microseconds, which has exceeded 2^50 since the year 2005.
             if let (Some(begin), Some(last)) = (number(&page[key]), number(&page[value]))
                 && last < begin
                 && (1 << 50..POSITIONS_END).contains(&begin)

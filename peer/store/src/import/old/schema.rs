@@ -1,7 +1,5 @@
-//! The files and tables of formats 3 to 6, as far as an import reads them. Format 3 lacks the tables of
-//! private registers, and format 4 lacks [`NEW_IDS`].
-//!
-//! A *start* is one run of the peer.
+//! The files and redb tables in which version 0.1.0 kept its store (formats 3 to 6), as far as an import
+//! reads them. Format 3 lacks the tables of private registers, and format 4 lacks [`NEW_IDS`].
 
 use redb::{Key, ReadOnlyTable, ReadTransaction, TableDefinition, TableError, Value};
 
@@ -39,8 +37,8 @@ pub(crate) const META_LABELLED: &str = "labelled";
 pub(crate) const META: TableDefinition<&str, u64> = TableDefinition::new("meta");
 /// Position -> encoded `LogEntry`.
 pub(crate) const LOG: TableDefinition<u64, &[u8]> = TableDefinition::new("log");
-/// One row for each start: the position before its first one -> the last position of the start before. The
-/// positions between them were never assigned by this store.
+/// Positions jump forward at each start of the peer. A row 900 -> 40 means that position 40 was the last
+/// before a start, and 901 the first after it. The positions between them were never assigned by this store.
 pub(crate) const STARTS: TableDefinition<u64, u64> = TableDefinition::new("starts");
 /// Transaction id -> position.
 pub(crate) const IDS: TableDefinition<&[u8; 32], u64> = TableDefinition::new("ids");
@@ -53,8 +51,8 @@ pub(crate) const CERTIFICATES: TableDefinition<&[u8; 32], &[u8]> = TableDefiniti
 /// A second copy of each certificate: thousands of transactions depend on one.
 pub(crate) const CERTIFICATE_COPIES: TableDefinition<&[u8; 32], &[u8]> =
     TableDefinition::new("certificate_copies");
-/// By (publication time, id): transactions that clients submitted here and that no other peer is known to
-/// hold, and own ones that are set aside.
+/// The (publication time, id) of each transaction that was submitted here and that no other peer is known to
+/// hold. Also lists this peer's own transactions that are set aside.
 pub(crate) const OUTBOX: TableDefinition<&[u8; 40], ()> = TableDefinition::new("outbox");
 /// Idempotency key -> (when it was accepted, Unix ms; transaction id).
 pub(crate) const IDEMPOTENCY_KEYS: TableDefinition<&str, (u64, &[u8; 32])> = TableDefinition::new("keys");

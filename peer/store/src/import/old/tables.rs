@@ -155,7 +155,8 @@ impl OldState {
         self.summary.is_outbox_lost |= !is_whole;
     }
 
-    /// `is_labelled`: the last peer that ran has recorded which registers lost transactions to retention.
+    /// Reads what retention has removed. `is_labelled` says whether the peer's last run kept the table
+    /// [`REMOVED_LABELS`] up to date.
     fn read_removed(&mut self, tables: &mut TableReader<'_>, is_labelled: bool) {
         let Summary { head, removed_labels, removed_numbers, .. } = &mut self.summary;
         let is_whole = tables.visit(
@@ -237,6 +238,7 @@ impl OldState {
             starts: pages.starts.range(..=head).map(|(head, last)| (*head, *last)).collect(),
             // The pages of the outbox cannot be told from those of another index.
             is_outbox_lost: true,
+            // Retention may have removed any transaction up to `head`, as in `read_removed`.
             removed_labels: vec![RemovedLabel { position: head, ..RemovedLabel::default() }],
             ..Summary::default()
         };

@@ -103,22 +103,23 @@ impl<'a> Reader<'a> {
 
     /// Visits the transactions after a point in a damaged store, and reports those that cannot be read.
     ///
-    /// A position has two sources: its row in the tables, and the raw `pages`, which also show outdated rows.
-    /// A transaction whose id is indexed at that position is preferred, and otherwise the tables are.
+    /// The tables and the raw `pages`, which also show outdated rows, may disagree about a position. The
+    /// first choice is the transaction that the index of ids lists there. The second is the row in the
+    /// tables, and the last is any intact row in the pages.
     pub(super) fn visit_damaged(
         &mut self,
         ReadPoint { after, mut count }: ReadPoint,
         pages: &PageScan,
         visit: &mut Visit<'_>,
     ) -> Result<(), OpenError> {
-        // `indexed` has the positions in the index of ids, and `held` those that must have a transaction.
+        // `indexed` has the positions in the index of ids, and `required` those that must have a transaction.
         let mut indexed = RoaringTreemap::new();
-        let mut held = self.state.set_aside.clone();
+        let mut required = self.state.set_aside.clone();
         let mut indexed_at = HashMap::new();
-        let has_ids = self.visit_ids(|id, position, is_held| {
+        let is_index_intact = self.visit_ids(|id, position, is_required| {
             indexed_at.insert(position, id_prefix(id));
             indexed.insert(position);
-            held.extend(is_held.then_some(position));
+            required.extend(is_required.then_some(position));
         });
         let mut unreadable = RoaringTreemap::new();
         if self.tables.is_some() {
@@ -134,15 +135,15 @@ impl<'a> Reader<'a> {
             let from_tables = match &row {
                 // The tables have no row here. Trust that only if the position need not have one: a damaged
                 // key hides its row from the tables, and may hide the rows beside it.
-                Some((_, Ok(None))) if !held.contains(position) => continue,
+                Some((_, Ok(None))) if !required.contains(position) => continue,
                 Some((tables, Ok(Some(row)))) => self.read_row(tables, position, row),
                 _ => None,
             };
             // An old page may show a transaction that retention has removed since. If the index of ids is
             // intact, skip the positions that the database does not know.
             let has_readable_row = position <= self.state.summary.head && matches!(row, Some((_, Ok(_))));
-            let is_known = indexed.contains(position) || held.contains(position) || has_readable_row;
-            if !is_known && has_ids {
+            let is_known = indexed.contains(position) || required.contains(position) || has_readable_row;
+            if !is_known && is_index_intact {
                 continue;
             }
             // A damaged key can equal the position of another row. The index of ids says which of the two
@@ -172,7 +173,7 @@ impl<'a> Reader<'a> {
             count += 1;
         }
         self.findings.more_may_be_lost |=
-            !has_ids || Some(count + unreadable.len()) < self.state.transactions;
+            !is_index_intact || Some(count + unreadable.len()) < self.state.transactions;
         let mut ids = BTreeMap::new();
         self.visit_ids(|id, position, _| ids.extend(unreadable.contains(position).then_some((position, id))));
         unreadable
