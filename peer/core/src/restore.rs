@@ -159,8 +159,9 @@ impl Restores {
     }
 }
 
-/// Keeps a transaction of a private register valid although the removal of its writer is pending, because the
-/// member that was backed up had stored it. Returns the register if that has changed the removal.
+/// Handles a restored transaction of another writer whose removal is pending. The member that was backed up
+/// had stored the transaction, so it must stay valid when the writer's cutoff is fixed. Returns the register
+/// if its pending removals have changed.
 fn keep_despite_pending_removal(header: &Header, ctx: &mut Context) -> Option<RegisterId> {
     let id = header.private.filter(|_| header.origin != ctx.me && !ctx.registers.is_valid(header))?;
     let register = ctx.registers.get_mut(&id).filter(|register| register.is_member)?;

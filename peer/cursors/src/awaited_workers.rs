@@ -1,8 +1,9 @@
 //! Makes a peer that begins to serve a cursor wait until the cursor's workers have said what they are
 //! running. Otherwise the first worker to arrive would get the transactions that the others still run.
 //!
-//! Each keeper lists the workers of its cursors in every message to the other keepers. An entry of that list
-//! is a hash of the cursor's name and of the worker's name, so it reveals no transaction.
+//! Each keeper lists the workers of its cursors in every message to the other keepers. An *entry* of that
+//! list stands for one worker: its upper 32 bits are a hash of the cursor's name, and its lower 32 bits a
+//! hash of the worker's name. The keeper that takes a cursor over waits for the listed workers.
 //!
 //! After all keepers have restarted, there is no list. A peer that has just started therefore waits for a
 //! fixed time, counted from the cursor's *first use*: the first subscription here, or the first list that
@@ -31,7 +32,7 @@ const ENTRIES_MAX: usize = 384;
 /// The limit on the lists that are remembered. A further list replaces the oldest.
 const LISTS_MAX: usize = 64;
 /// The half of an entry that stands for the worker. If it is 0, the entry stands for workers that did not fit
-/// into the list, and for which the successor waits the whole time.
+/// into the list. No worker matches it, so the next keeper waits for the whole `RECONNECT_WAIT`.
 const WORKER_BITS: u64 = u32::MAX as u64;
 
 /// The entry that stands for one worker of a cursor.
@@ -39,7 +40,8 @@ pub(crate) fn make_entry(cursor: &str, worker: &str) -> u64 {
     (hash_name(cursor) & !WORKER_BITS) | (hash_name(worker) >> u32::BITS).max(1)
 }
 
-/// Makes a list fit into a message. The entries of each cursor must follow each other.
+/// Makes a list fit into a message. If it is too long, each cursor keeps one entry that names no worker. The
+/// entries of each cursor must follow each other.
 pub(crate) fn limit_entries(mut entries: Vec<u64>) -> Vec<u64> {
     if entries.len() > ENTRIES_MAX {
         for entry in &mut entries {
@@ -139,7 +141,7 @@ pub(crate) struct AwaitedWorkers {
     after_restart: Time,
     /// How long the previous keeper may need to report what a worker has acknowledged there.
     report_wait: Duration,
-    /// When it has reported that for all workers that have arrived.
+    /// By this time, the previous keeper has reported on all workers that have arrived here.
     reported_by: Time,
 }
 

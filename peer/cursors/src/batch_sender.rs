@@ -1,7 +1,8 @@
 //! Puts together the next batch for a consumer of a cursor, leases it to the consumer, and sends it.
 //!
-//! A batch is made of erasures, or else of events that are repeated, or else of fresh events (see
-//! `read_ahead`). A suspect is repeated alone, in a trial (see `work_queue`).
+//! A batch has one kind of content. The first choice is erasures. The second is *repeats*: events that were
+//! delivered before and are due again. The third is *fresh* events, which no consumer has had yet. A suspect
+//! is repeated alone, in a trial (see `work_queue`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -57,8 +58,7 @@ impl BatchSender {
     /// Leases the next batch to a consumer, and sends it now or after a read. Returns `false` if no batch is
     /// ready.
     ///
-    /// `allowance` is `Anything` if the consumer may get a suspect, and `NoSuspect` for a worker that still
-    /// holds a batch. With `Nothing` (a worker in a trial, or draining for one), the caller skips this call.
+    /// The batch may be a suspect only if `allowance` is `Anything`.
     pub(crate) fn lease_next(
         &mut self,
         cx: &mut Context<'_>,
@@ -85,6 +85,8 @@ impl BatchSender {
         let now = cx.now.time;
         let mut jobs = Vec::new();
         let mut erased = Vec::new();
+        // Erased transactions are acknowledged instead of repeated, and an erasure that this consumer does
+        // not want goes back to the reader. If that leaves nothing to send, take the next events.
         while jobs.is_empty() {
             let size = choose_size(cx, pending, workers, &waiter.take);
             let suspect =

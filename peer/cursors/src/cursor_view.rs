@@ -1,8 +1,10 @@
 //! Tells the reader of a cursor what the cursor has passed outside this subscription: at other peers, before
 //! a restore, or under its earlier filters.
 //!
-//! The track of a new filter begins at the cursor's start, so its reader meets transactions that an earlier
-//! track has passed. The reader skips those that the earlier filter selects.
+//! For example, a cursor's filter changes from `orders` to `orders` and `invoices`. The track of the new
+//! filter begins at the cursor's start, so its reader meets transactions that the earlier track has passed.
+//! The reader skips the orders among them, because the earlier filter selects those, and delivers the
+//! invoices.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -62,7 +64,7 @@ impl CursorView {
             })
     }
 
-    /// The highest number below that of a transaction which the track has passed in one of its series.
+    /// The highest sequence number of `series` that the track has passed below the number in `header`.
     pub(crate) fn last_before(&self, header: &Header, series: Series) -> Option<u64> {
         let numbers = self.replica.numbers_from_start(self.track);
         let sets = numbers.flat_map(|numbers| [&numbers.acknowledged, &numbers.missed]);
@@ -76,19 +78,20 @@ impl CursorView {
 
     /// Splits a run into parts that each earlier track has passed either wholly or not at all.
     pub(crate) fn split(&self, run: Run) -> Vec<Run> {
+        let (first, last) = run;
         let unpassed = self.earlier.iter().flat_map(|earlier| earlier.state.lacks(run));
-        let ends = unpassed.flat_map(|(from, to)| [from - 1, to]).chain([run.1]);
-        let ends: BTreeSet<u64> = ends.filter(|end| *end >= run.0).collect();
-        let mut next = run.0;
+        // A part ends just before each unpassed range, and with that range.
+        let ends = unpassed.flat_map(|(from, to)| [from - 1, to]).chain([last]);
+        let ends: BTreeSet<u64> = ends.filter(|end| *end >= first).collect();
+        let mut next = first;
         ends.into_iter().map(|end| (std::mem::replace(&mut next, end.saturating_add(1)), end)).collect()
     }
 
     /// Whether a subscriber with this filter may have missed a transaction in a run of removed positions.
-    /// First, the registers of the other tracks that have passed the whole run are taken out of the filter.
-    /// The rest is `owed`. The result is `true` if the store may have removed an owed transaction, unless the
-    /// replica's sequence numbers prove that this track has passed it at some peer (`is_settled`).
     pub(crate) fn has_missed(&self, selection: &Selection, run: Run, store: &dyn StoreView) -> bool {
         let replica = &self.replica;
+        // The subscriber is not owed the registers of other tracks that have passed the whole run. Positions
+        // show that at this peer, and the replica's sequence numbers (`is_settled`) at any peer.
         let by_position = self.earlier.iter().filter(|earlier| earlier.state.lacks(run).is_empty());
         let by_number = replica.history.filters().filter(|(track, filter)| {
             *track != self.track && is_settled(store, replica, *track, &filter.selection, run)
@@ -98,8 +101,9 @@ impl CursorView {
             .chain(by_number.map(|(_, filter)| &filter.selection))
             .collect();
         let owed = selection.without(&passed);
+        let is_all_owed = owed.matches_all() && passed.is_empty();
         !owed.labels.is_empty()
-            && (owed.matches_all() && passed.is_empty() || store.may_have_removed(run.0, &owed, &passed))
+            && (is_all_owed || store.may_have_removed(run.0, &owed, &passed))
             && !is_settled(store, replica, self.track, &owed, run)
     }
 
@@ -122,6 +126,7 @@ impl CursorView {
         narrowed.labels.retain(|label, private| {
             owed.labels.contains_key(label) || private.is_some() || matches!(label, RegisterLabel::Pattern(_))
         });
-        (1..selection.labels.len()).contains(&narrowed.labels.len()).then_some((end, narrowed))
+        let is_narrower = !narrowed.labels.is_empty() && narrowed.labels.len() < selection.labels.len();
+        is_narrower.then_some((end, narrowed))
     }
 }

@@ -4,8 +4,6 @@
 //!
 //! A peer sends all reports that it knows of a register, so they also pass between members that are never
 //! online together.
-//!
-//! A removal stays *pending* until an owner fixes the writer's last valid transaction.
 
 use bytes::Bytes;
 use rand::seq::SliceRandom;
@@ -28,6 +26,7 @@ pub(crate) fn send_reports(link: LinkId, links: &mut Links, ctx: &mut Context) {
         return;
     };
     let reports_of = |id: RegisterId| {
+        // `is_held_back`: this peer's newest declaration is not on disk yet, and must not be sent.
         let register = ctx.registers.get(&id).filter(|register| !register.is_held_back)?;
         (!register.reports.is_empty()).then(|| (id, register.reports.clone()))
     };

@@ -13,6 +13,7 @@ const NAMED_MAX: usize = 20;
 /// retention differ.
 pub(super) fn describe_changes(before: Option<&Declaration>, after: &Declaration, own_uri: &str) -> String {
     let mut parts = Vec::new();
+    // A change of a role is a peer that has the role in the declaration `with`, and lacks it in `without`.
     for (verb, with, without) in [("removes", before, Some(after)), ("adds", Some(after), before)] {
         let Some(with) = with else { continue };
         for role in Role::ALL {

@@ -3,7 +3,7 @@
 //!
 //! This peer lets go of a transaction only after a holder of the best rank has confirmed it. Such a holder is
 //! a *destination*, provided that it has durable storage and is not draining. Three things raise a holder's
-//! rank, the earlier of which weigh more:
+//! rank. The most important comes first:
 //!
 //! 1. The holder keeps the register for longer than this peer. A till with a retention of a week waits for
 //!    the office, which keeps everything.

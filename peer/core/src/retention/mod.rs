@@ -17,8 +17,10 @@
 //! the local store (`stored_floor.rs`). A private register has a date in its signed member list
 //! (`declared.rs`).
 //!
-//! `retention.privateAge` does not narrow a window: the peer still accepts an older transaction. It only does
-//! not fetch one, and deletes one that a full member holds (`may_trim_before`, `durability/trimming/`).
+//! The setting `retention.privateAge` lets one member keep less of a private register than the register
+//! declares. It does not narrow the window, so the peer still accepts an older transaction. But the peer does
+//! not fetch such a transaction, and deletes it once another member keeps it for the register's whole
+//! retention (`may_trim_before`, `durability/trimming/`).
 
 mod declared;
 mod holder;

@@ -66,8 +66,8 @@ impl StoredFloor {
         self.deleted_before = self.deleted_before.max(before);
     }
 
-    /// Keeps the floor from lying in the future, where it would refuse every new transaction. Returns whether
-    /// the floor was lowered.
+    /// Suspends a floor that lies in the future, where it would refuse every new transaction. Applies a
+    /// suspended floor again once the clock has jumped past it. Returns whether the floor was lowered.
     pub(crate) fn follow_clock(&mut self, now: Now, age: Option<Duration>) -> bool {
         let is_set_forward =
             |suspension: &mut Suspension| suspension.floor <= now.wall && has_jumped(suspension.since, now);
@@ -79,7 +79,8 @@ impl StoredFloor {
         }
         self.suspension.get_or_insert(Suspension { floor: self.applied, since: now });
         self.note_deletion(self.applied);
-        // The provisional floor lies as far back as it takes to trust the clock.
+        // The provisional floor lies back by the age limit, but at most by the time that it takes to trust
+        // the clock (`STEADY_AFTER`).
         let provisional_age = age.unwrap_or(STEADY_AFTER).clamp(RETAINED_AGE_MIN, STEADY_AFTER);
         self.applied = subtract(now.wall, provisional_age);
         true

@@ -109,8 +109,8 @@ impl RetentionWindow {
         } else if is_destination && cutoff <= time.own_date {
             CopyValue::Expiring
         } else {
-            // Either the holder is no destination, or the clocks differ so much that even a new date would be
-            // too old.
+            // Either the holder is no destination, or the clocks differ so much that even a transaction that
+            // is republished now, with the date `own_date`, would be too old.
             CopyValue::Ignored
         }
     }

@@ -192,7 +192,8 @@ impl Submissions {
         Some(submission)
     }
 
-    /// Handles the store's answer about which transaction, if any, was accepted under an idempotency key.
+    /// Handles the store's answer about which transaction, if any, was accepted under an idempotency key. An
+    /// ordered submission goes on only once all earlier ordered ones have their answers.
     pub(crate) fn key_looked_up(&mut self, op: OpId, result: KeyLookup, ctx: &mut Context) {
         let Some(lookup) = self.ordered_lookups.get_mut(&op) else {
             return self.sign_unless_duplicate(op, result, ctx);
@@ -339,6 +340,7 @@ fn answer(submission: &Submission, result: Result<Accepted, SubmitRefused>, ctx:
     }
 }
 
+/// Whether this peer may be cut off from the other members of the submission's private register.
 fn may_be_isolated(submission: &Submission, ctx: &Context) -> bool {
     ctx.registers.may_be_isolated(&submission.submit.register, &ctx.uri)
 }

@@ -30,8 +30,9 @@ pub(crate) struct Permissions {
 }
 
 impl Permissions {
-    /// Notes the names in declarations from another peer, whose root certificate this peer may lack. They
-    /// need not be verified, because they can only cause refusals.
+    /// Notes the register names in declarations from another peer, so that this peer does not publish openly
+    /// under such a name. The declarations need not be verified, because the names can only cause refusals.
+    /// That matters if this peer lacks the root certificate of their signer.
     pub(crate) fn note_offers(&mut self, declarations: &[Arc<SignedDeclaration>], ctx: &Context) {
         for name in declarations.iter().map(|signed| &signed.declaration.name) {
             if self.offered_domains.len() < DOMAINS_MAX {
@@ -96,7 +97,8 @@ impl Permissions {
         Ok(())
     }
 
-    /// Whether `domain`, with which `label` begins, is or was a trust domain of the network.
+    /// Whether `domain`, with which `label` begins, is or was a trust domain of the network. Also true if the
+    /// label differs from the name of a private register only in case or in surrounding spaces.
     fn is_of_network(&self, domain: &str, label: &str, ctx: &Context) -> bool {
         domain == trust_domain_of(&ctx.uri)
             || ctx.config.trust_domains.iter().any(|trusted| trusted == domain)

@@ -28,8 +28,8 @@ enum Pongs {
 /// The digest of this peer's open registers, and how those of linked peers compare with it.
 #[derive(Debug, Default)]
 pub(crate) struct Agreement {
-    /// The digest, and the [`StoreStatus::open_changes`] that it is valid for. Removals by retention do not
-    /// invalidate it, because a round would not bring those transactions back.
+    /// The digest, and the store's count of changes ([`StoreStatus::open_changes`]) for which it is valid.
+    /// Removals by retention do not invalidate it, because a round would not bring those transactions back.
     digest: Option<(u64, u64)>,
     pongs: Pongs,
     skipped: u32,
@@ -40,6 +40,7 @@ impl Agreement {
     /// was asked for it.
     pub(super) fn set_fingerprint(&mut self, fingerprint: &Fingerprint, changes: u64) {
         let hash = sha256(&[&fingerprint.count.to_le_bytes(), &fingerprint.sum]);
+        // The digest is the first 8 bytes of the hash, big-endian.
         let digest = hash.iter().take(8).fold(0, |digest, byte| digest << 8 | u64::from(*byte));
         self.digest = Some((digest, changes));
     }

@@ -39,14 +39,8 @@ impl Reconciliation {
                     ctx.store.held = view.fingerprint.count;
                     self.agreement.set_fingerprint(&view.fingerprint, changes);
                 }
-                self.record_and_send(
-                    link,
-                    Side::Own,
-                    ranges::open(lower, SyncBound::MAX, &view),
-                    StepKind::Opening,
-                    links,
-                    ctx,
-                );
+                let step = ranges::open(lower, SyncBound::MAX, &view);
+                self.record_and_send(link, Side::Own, step, StepKind::Opening, links, ctx);
             }
             Some(SyncOperation::Sweep(link, answer)) => {
                 self.continue_step(link, answer, views, transactions, links, ctx);
@@ -78,14 +72,15 @@ impl Reconciliation {
         if !scope::is_allowed(round, ctx) {
             return self.record_and_send(link, side, Step::default(), StepKind::Reply, links, ctx);
         }
-        if links
+        // Hiding the erased transactions that the remote peer cannot store may move a range.
+        let must_query_again = links
             .get(link)
-            .is_some_and(|session| scope::hide_erased(&mut ranges, &mut views, round, session, ctx))
-        {
+            .is_some_and(|session| scope::hide_erased(&mut ranges, &mut views, round, session, ctx));
+        if must_query_again {
             self.mark_awaiting_store(link, side, ctx);
             return self.compare(Comparison { link, side, round: number, ranges, listed, list_ids }, ctx);
         }
-        let requested = round.transfer.asked;
+        let requested_before = round.transfer.asked;
         let peer = round.peer;
         let schedule = &self.schedule;
         let now = ctx.now.time;
@@ -104,7 +99,7 @@ impl Reconciliation {
             catch_up::note_missing(round, step.want.len(), first_list, session, ctx);
         }
         // The length of a backlog is not known yet, so it counts as larger than any limit.
-        let count = if is_backlog { usize::MAX } else { step.want.len() + requested };
+        let count = if is_backlog { usize::MAX } else { step.want.len() + requested_before };
         if !step.want.is_empty() && self.leaves_to_nearer_peer(link, side, count, links, ctx) {
             return self.record_and_send(link, side, Step::nothing_compared(), StepKind::Reply, links, ctx);
         }
@@ -114,12 +109,13 @@ impl Reconciliation {
         if is_sample {
             // A download may already be bringing these transactions, so request only one per round, as a
             // sample (`sources.rs`). Take the last one, because the first ones may be arriving.
-            step.want = step.want.pop().into_iter().filter(|_| requested == 0).collect();
+            step.want = step.want.pop().into_iter().filter(|_| requested_before == 0).collect();
         }
+        // Tell the round what is missing but not requested: it waits for those, or cannot count as caught up.
         let mut missing = ranges::without(std::mem::take(&mut step.missing), &step.want);
-        let known = |id: &_| transactions.seen.remembered(id, now);
-        let is_arriving = |id: &_| known(id) == TransactionStatus::Pending;
-        missing.retain(|id| !is_held_back(id) && (known(id) == TransactionStatus::New || is_arriving(id)));
+        let status = |id: &_| transactions.seen.remembered(id, now);
+        let is_arriving = |id: &_| status(id) == TransactionStatus::Pending;
+        missing.retain(|id| !is_held_back(id) && (status(id) == TransactionStatus::New || is_arriving(id)));
         // The remote peer holds transactions that are arriving here, so it can supply the rest of their
         // bodies.
         ctx.signal(Signal::HeldBy { peer, ids: missing.iter().copied().filter(is_arriving).collect() });
@@ -191,7 +187,6 @@ impl Reconciliation {
         member.is_some()
     }
 
-    /// Records the next step in its round, and sends it.
     fn record_and_send(
         &mut self,
         link: LinkId,

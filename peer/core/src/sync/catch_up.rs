@@ -73,7 +73,8 @@ struct AwaitedPeer {
 impl AwaitedPeer {
     /// Whether this peer still waits for the remote peer at the time `at`.
     fn is_waiting(&self, at: Time) -> bool {
-        at < self.since + self.timeout || !(self.was_tried || self.is_ahead)
+        let can_time_out = self.was_tried || self.is_ahead;
+        at < self.since + self.timeout || !can_time_out
     }
 }
 
@@ -85,8 +86,8 @@ pub(crate) struct CatchUp {
     /// stays, so that the wait for that peer does not start again.
     awaited: BTreeMap<(PeerId, RegisterKind), AwaitedPeer>,
     /// The linked peers at which a sweep has found nothing missing during this catch-up, keyed like
-    /// `awaited`. Every ordinary round with such a peer is incomplete. If that renewed the wait, two such
-    /// peers would keep this peer waiting by turns.
+    /// `awaited`. Refused transactions truncate every ordinary round with such a peer. Such a round must not
+    /// restart the wait, or two such peers would take turns at keeping this peer waiting.
     swept: BTreeSet<(PeerId, RegisterKind)>,
     /// How many links have counted towards `FIRST_LINKS_MAX`.
     first_links: usize,
@@ -123,8 +124,8 @@ impl CatchUp {
     pub(super) fn link_ready(&mut self, session: &Session, ctx: &Context) {
         let peer = session.peer.id;
         let now = ctx.now.time;
-        let is_far = session.location.site != ctx.sites.location.site;
-        let links_max = if is_far { 2 * FIRST_LINKS_MAX } else { FIRST_LINKS_MAX };
+        let is_other_site = session.location.site != ctx.sites.location.site;
+        let links_max = if is_other_site { 2 * FIRST_LINKS_MAX } else { FIRST_LINKS_MAX };
         if !self.is_caught_up && self.first_links < links_max {
             self.first_links += 1;
             self.await_peer((peer, RegisterKind::Open), WaitReason::NotCompared, now);
@@ -149,16 +150,15 @@ impl CatchUp {
     /// Handles a peer with which there is nothing to compare.
     pub(super) fn skip(&mut self, session: &Session, kind: RegisterKind, links: &Links, ctx: &Context) {
         self.awaited.remove(&(session.peer.id, kind));
-        // This peer has nothing to catch up with if no linked peer can hold any of its open registers.
-        // A peer is a *best partner* if it holds all open registers, or if no linked peer does.
-        let is_all_there_is =
+        // Open registers count as caught up if all linked peers are partial, or if this peer holds none.
+        let has_only_partial_partners =
             session.capabilities.holds.is_partial() && scope::is_best_partner(session, links);
-        self.is_caught_up |=
-            kind == RegisterKind::Open && (is_all_there_is || ctx.config.holds == OpenRegisters::chosen([]));
+        self.is_caught_up |= kind == RegisterKind::Open
+            && (has_only_partial_partners || ctx.config.holds == OpenRegisters::chosen([]));
     }
 
-    /// Queues rounds with the awaited peers. `is_deferring`: the open transactions of other sites are left to
-    /// this peer's site for now.
+    /// Queues rounds with the awaited peers. While `is_deferring`, this peer expects a backlog of the open
+    /// registers from its own site (`crossing.rs`), and does not ask the peers that are ahead for it.
     pub(super) fn enqueue_awaited(
         &mut self,
         schedule: &mut Schedule,
@@ -208,7 +208,9 @@ impl CatchUp {
         }
         let Some(backlog) = round.findings.backlog.take() else { return };
         self.swept.clear();
-        self.is_caught_up &= round.is_private();
+        if !round.is_private() {
+            self.is_caught_up = false;
+        }
         // `backlog` is the range of register ids in which the missing transactions lie.
         for id in round.registers.iter().filter(|id| round.is_private() && backlog.contains(id)) {
             if let Some(register) = ctx.registers.get_mut(id) {
@@ -262,9 +264,9 @@ impl CatchUp {
         let awaited =
             self.awaited.iter().filter(|((_, kind), wait)| *kind == round.kind() && wait.is_waiting(now));
         let awaited: Vec<PeerId> = awaited.map(|((peer, _), _)| *peer).collect();
-        let is_enough = is_clean && !is_connecting;
+        let may_be_caught_up = is_clean && !is_connecting;
         if round.is_private() {
-            for id in round.registers.iter().filter(|_| is_enough) {
+            for id in round.registers.iter().filter(|_| may_be_caught_up) {
                 if let Some(register) = ctx.registers.get_mut(id) {
                     register.is_caught_up |= !awaited.iter().any(|peer| register.is_shared_with(peer));
                 }
@@ -272,8 +274,9 @@ impl CatchUp {
         } else {
             // A round with a partial peer is not enough while a linked peer holds all open registers.
             let is_best = |session| scope::is_best_partner(session, links);
-            self.is_caught_up =
-                is_enough && awaited.is_empty() && links.active_link_to(&round.peer).is_none_or(is_best);
+            self.is_caught_up = may_be_caught_up
+                && awaited.is_empty()
+                && links.active_link_to(&round.peer).is_none_or(is_best);
         }
         // An open round is always retried. A private round is retried while a peer is awaited, or if it was
         // clean but came before the first dials had ended. Otherwise no awaited peer is left to try.

@@ -66,8 +66,9 @@ pub(crate) struct PrivateCrossing {
 }
 
 impl PrivateCrossing {
-    /// Called before `count` transactions of `registers` are requested from the peer of `session`. Returns a
-    /// member in this peer's site to ask first, or `None` if the request can go ahead.
+    /// Called before `count` transactions of `registers` are requested from the peer of `session`. Returns
+    /// the member in this peer's site that shares the most of these registers, to be asked first. Returns
+    /// `None` if the request can go ahead.
     pub(super) fn member_to_ask_first(
         &mut self,
         session: &Session,
@@ -81,12 +82,12 @@ impl PrivateCrossing {
         {
             return None;
         }
-        let shared = |peer: &PeerId| {
+        let count_shared = |peer: &PeerId| {
             registers.iter().filter(|id| ctx.registers.may_disclose(Some(**id), peer)).count()
         };
         let local = links.active().filter(|session| !ctx.sites.is_foreign(session.location));
         let (_, member) = local
-            .map(|session| (shared(&session.peer.id), session.peer.id))
+            .map(|session| (count_shared(&session.peer.id), session.peer.id))
             .filter(|(shared, _)| *shared > 0)
             .max()?;
         let fetch =
@@ -129,10 +130,11 @@ impl SiteCrossing {
     /// the peer of `session`. Records the deferral.
     pub(super) fn defers(&mut self, session: &Session, count: usize, links: &Links, ctx: &Context) -> bool {
         let now = ctx.now.time;
-        let is_early =
+        // On a new link, the sites are compared directly, because `is_foreign` needs the peers' records.
+        let is_new_foreign_link =
             session.location.site != ctx.sites.location.site && now.since(session.since.time) < RECORDS_WAIT;
-        let defers = count > DIRECT_FETCH_MAX
-            && (is_early || ctx.sites.is_foreign(session.location) && self.waits_for_site(links, ctx));
+        let site_may_deliver = || ctx.sites.is_foreign(session.location) && self.waits_for_site(links, ctx);
+        let defers = count > DIRECT_FETCH_MAX && (is_new_foreign_link || site_may_deliver());
         if defers {
             let first = DeferredFetch { from: session.peer.id, since: now, progress: now };
             self.deferred = Some(DeferredFetch { from: session.peer.id, ..self.deferred.unwrap_or(first) });
@@ -166,6 +168,7 @@ impl SiteCrossing {
         links: &Links,
         ctx: &Context,
     ) {
+        // If each site has its own grid (`is_split`), a site without one may count as this peer's site.
         let is_local = links.active_link_to(peer).is_some_and(|session| {
             session.location.site == ctx.sites.location.site
                 || ctx.sites.is_split() && !ctx.sites.is_foreign(session.location)
@@ -182,11 +185,12 @@ impl SiteCrossing {
     /// the senior peer asks another site in half of its rounds, and the others share `CROSSING_ROUNDS`.
     pub(super) fn next_partner(&mut self, links: &Links, ctx: &mut Context) -> Partner {
         if let Some(fetch) = self.deferred {
-            let is_due = ctx.now.time.since(fetch.since) >= RECORDS_WAIT && !self.waits_for_site(links, ctx);
+            let is_wait_over =
+                ctx.now.time.since(fetch.since) >= RECORDS_WAIT && !self.waits_for_site(links, ctx);
             let senior = ctx.sites.seniority.senior.filter(|senior| links.is_linked(senior));
             let is_stale =
                 !links.is_linked(&fetch.from) || ctx.now.time.since(fetch.since) >= 2 * DEFERRED_MAX;
-            return match (is_due, senior) {
+            return match (is_wait_over, senior) {
                 (true, _) if is_stale => {
                     self.deferred = None;
                     Partner::Foreign

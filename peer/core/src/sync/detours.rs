@@ -109,11 +109,9 @@ impl Detours {
             return true;
         }
         let is_backlog = count > STRAGGLERS_MAX;
-        let is_searching = is_backlog
-            && now < self.search_until
-            && ctx.config.discovery.lan
-            && !ctx.local_addresses.is_empty();
-        let undiscovered = is_searching.then_some(Source::Undiscovered);
+        let may_find_neighbour =
+            now < self.search_until && ctx.config.discovery.lan && !ctx.local_addresses.is_empty();
+        let undiscovered = (is_backlog && may_find_neighbour).then_some(Source::Undiscovered);
         let Some(source) = find_source(session, round, is_backlog, links, ctx).or(undiscovered) else {
             return false;
         };
@@ -204,8 +202,9 @@ impl Detour {
     }
 }
 
-/// A cheaper source than the remote peer of `session` for what `round` has found. A few transactions are not
-/// worth a detour over the LAN, but every shop that fetched them from another shop would add an upload.
+/// A cheaper source than the remote peer of `session` for what `round` has found. The first choice is a hub
+/// that also serves that peer, even for a few transactions: each shop that fetched them directly would cost
+/// the other shop an upload. The second choice is a peer on the LAN, but only for a backlog.
 fn find_source(
     session: &Session,
     round: &Round,

@@ -61,10 +61,10 @@ impl Downloads {
                 continue;
             }
             let wants_pages = round.has_begun_backlog();
+            let is_backlog_arriving = wants_pages && round.transfer.is_arriving();
             // A slow round also becomes a download, even without pages, so that other rounds can start.
-            if wants_pages && round.transfer.is_arriving()
-                || round.has_worked_long() && !round.transfer.waiting.is_empty()
-            {
+            let is_slow = round.has_worked_long() && !round.transfer.waiting.is_empty();
+            if is_backlog_arriving || is_slow {
                 starting.push((link, side, wants_pages));
             }
         }
@@ -72,6 +72,7 @@ impl Downloads {
             if !sources::duplicates_download(schedule, link, side)
                 && let Some(download) = schedule.begin_download(link, side, ctx.now.time)
             {
+                // The new download resumes the interrupted backlogs of the origins that it brings.
                 self.interrupted.retain(|backlog, _| {
                     download.transfer.counters.iter().all(|counter| counter.origin != backlog.origin)
                 });
@@ -168,15 +169,16 @@ impl Downloads {
         let held_later = view.fingerprint.count.saturating_sub(stored.len() as u64);
         let held = stored.iter().chain(&*requested_by_id).map(TxId::prefix);
         let held: Vec<u64> = held.take(BACKLOG_HELD_MAX).collect();
-        let ids = held.len() / PREFIXES_PER_ID;
+        let size_in_ids = held.len() / PREFIXES_PER_ID;
         let request =
             BacklogRequest { download: number, scope: download.scope, floor, lower, upper, held, held_later };
         requested_by_id.retain(|id| download.transfer.waiting.contains(id));
-        links.send_list(link, Message::Backlog(BacklogMessage::Request(Box::new(request))), ids, ctx);
+        links.send_list(link, Message::Backlog(BacklogMessage::Request(Box::new(request))), size_in_ids, ctx);
     }
 
-    /// Handles the start of a page. The last request is for an empty range, so that its page marks the end of
-    /// the download.
+    /// Handles the start of a page, and prepares the request for the next one. The requests end after
+    /// `EMPTY_PAGES_MAX` empty pages, or with a page that covers an empty range because the previous page has
+    /// reached the end of the store.
     pub(super) fn receive_page(
         &mut self,
         link: LinkId,
@@ -204,12 +206,8 @@ impl Downloads {
     pub(super) fn end(&mut self, link: LinkId, download: &Round, links: &mut Links, ctx: &mut Context) {
         let now = ctx.now.time;
         if download.is_exchanging() {
-            links.send(
-                link,
-                SendPriority::Bulk,
-                Message::Backlog(BacklogMessage::Cancel(download.scope)),
-                ctx,
-            );
+            let cancel = Message::Backlog(BacklogMessage::Cancel(download.scope));
+            links.send(link, SendPriority::Bulk, cancel, ctx);
         }
         if let Some(session) = links.get_mut(link) {
             session.downloads.rate = Some(download.rate(now));

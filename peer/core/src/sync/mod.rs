@@ -122,14 +122,15 @@ impl Reconciliation {
         }
     }
 
-    /// Queues rounds with a member of each private register.
+    /// Queues rounds with a few peers that include another member (a *co-member*) of each private register.
     pub(crate) fn enqueue_co_members(&mut self, links: &mut Links, ctx: &Context) {
         for peer in scope::next_co_members(links, ctx) {
             self.schedule.enqueue(peer, RegisterKind::Private);
         }
     }
 
-    /// Queues the periodic rounds of private registers. Returns their peers, each with whether its round was
+    /// Queues the periodic rounds of private registers. If `may_skip`, a round is skipped if the registers
+    /// are idle and were compared recently. Returns the rounds' peers, each with whether its round was
     /// skipped.
     pub(crate) fn enqueue_periodic_private(
         &mut self,
@@ -138,19 +139,18 @@ impl Reconciliation {
         ctx: &mut Context,
     ) -> Vec<(PeerId, bool)> {
         ctx.registers.note_interval();
-        let mut turns = Vec::new();
+        let mut partners = Vec::new();
         for peer in scope::next_co_members(links, ctx) {
             let is_skipped = may_skip
                 && links.active_link_to(&peer).is_some_and(|session| scope::is_settled(session, links, ctx));
             if !is_skipped {
                 self.schedule.enqueue(peer, RegisterKind::Private);
             }
-            turns.push((peer, is_skipped));
+            partners.push((peer, is_skipped));
         }
-        turns
+        partners
     }
 
-    /// Ends the rounds of a closed link.
     pub(crate) fn link_ended(&mut self, link: LinkId, links: &mut Links, ctx: &mut Context) {
         self.detours.link_ended(link);
         for (side, round) in self.schedule.remove_link(link) {
@@ -185,7 +185,6 @@ impl Reconciliation {
         Some((link, last))
     }
 
-    /// Removes and returns the rounds that are done or have timed out.
     pub(crate) fn end_rounds(
         &mut self,
         transactions: &Dissemination,
@@ -291,9 +290,9 @@ impl Reconciliation {
             let fetch = Message::Fetch { ids, salt: 0, short_ids: Vec::new(), whole: false };
             links.send(link, SendPriority::Control, fetch, ctx);
         }
-        // If the round received transactions, there may be more. Transactions sent are no reason for another
-        // round: the remote peer may be unable to store them, and otherwise asks again itself. Nor are
-        // transactions whose push was in flight: under load every round finds some.
+        // Only transactions that the round has brought are a reason for another round. Sent transactions are
+        // not, because the remote peer may be unable to store them, and otherwise asks again itself.
+        // Transactions that came as a push are not, because under load every round finds some in flight.
         let pushed = if self.catch_up.is_caught_up { round.transfer.pushed } else { 0 };
         let has_brought = round.transfer.received > pushed;
         self.detours.round_ended(round, has_brought, side == Side::Own, ctx.now.time);
@@ -329,6 +328,7 @@ impl Reconciliation {
         }
     }
 
+    /// Opens this peer's next round, with a queued peer or as a step of a sweep, unless one is under way.
     pub(crate) fn open_rounds(&mut self, links: &mut Links, ctx: &mut Context) {
         let detours_due = self.detours.advance(&mut self.schedule, ctx.now.time);
         if self.sweeps.have_priority(ctx.now.time) {
@@ -404,10 +404,12 @@ impl Reconciliation {
         }
     }
 
-    /// Handles a `Sync` message. Returns the transactions that the remote peer requests, and the ranges to
-    /// compare afterwards. An opening message with ranges starts a round that this peer answers. In a round,
-    /// a message with ranges needs a reply, and one without ranges ends the exchange. A round that this peer
-    /// cannot answer gets an empty reply that is marked as partial, so that it is not taken for "all equal".
+    /// Handles a `Sync` message. Returns the transactions that the remote peer requests, and the ranges that
+    /// the caller passes to `compare` afterwards.
+    ///
+    /// An opening message with ranges starts a round that this peer answers. In a round, a message with
+    /// ranges needs a reply, and one without ranges ends the exchange. A round that this peer cannot answer
+    /// gets an empty reply that is marked as partial, so that it is not taken for "all equal".
     pub(crate) fn receive(
         &mut self,
         link: LinkId,
@@ -425,21 +427,20 @@ impl Reconciliation {
             }
             return Some((sync.want, None));
         }
-        let nothing = Step::nothing_compared();
+        let empty_reply = Step::nothing_compared();
         let scope = sync.scope;
         if sync.opening {
             self.downloads.continue_answered(link, scope, &mut self.schedule, links, ctx);
         }
         if sync.opening && !self.start_answering(link, &sync, links, ctx) {
-            // Nothing was compared.
-            send_step(link, (number, scope), nothing, StepKind::Reply, links, ctx);
+            send_step(link, (number, scope), empty_reply, StepKind::Reply, links, ctx);
             return None;
         }
         // Ignore the message if the round's exchange has ended or a store query is pending.
         let expects_message = |round: &Round| round.expects_message() && round.scope == scope;
         let (side, round) = self.schedule.find(link, number).filter(|(_, round)| expects_message(round))?;
         if !round.count_message() {
-            send_step(link, (number, scope), nothing, StepKind::Reply, links, ctx);
+            send_step(link, (number, scope), empty_reply, StepKind::Reply, links, ctx);
             ctx.wake_at(Timer::SyncRound, now);
             return None;
         }
@@ -449,7 +450,7 @@ impl Reconciliation {
         if round.is_sweep_step() {
             let queries = self.sweeps.queries(round, &mut sync)?;
             // End the round at the remote peer: a step has only one question and one answer.
-            send_step(link, (number, scope), nothing, StepKind::Reply, links, ctx);
+            send_step(link, (number, scope), empty_reply, StepKind::Reply, links, ctx);
             self.mark_awaiting_store(link, side, ctx);
             self.summarize(link, side, queries, SyncOperation::Sweep(link, sync), ctx);
             return None;
@@ -488,8 +489,9 @@ impl Reconciliation {
         let Some(session) = links.get(link) else { return false };
         let compared = scope::shared_with(session, opening.scope.kind(), ctx);
         let Some(compared) = compared.filter(|(scope, _)| *scope == opening.scope) else { return false };
-        let is_leaving = opening.scope == Scope::Private && ctx.copy_checks.is_leaving_any(&compared.1);
-        if is_leaving || self.is_paused(session, opening.scope.kind(), ctx.now.time) {
+        let is_leaving_register =
+            opening.scope == Scope::Private && ctx.copy_checks.is_leaving_any(&compared.1);
+        if is_leaving_register || self.is_paused(session, opening.scope.kind(), ctx.now.time) {
             return false;
         }
         let is_started =
@@ -526,11 +528,12 @@ pub(crate) fn report_ended(round: &Round, ctx: &mut Context) {
 }
 
 /// Whether the remote peer has finished fetching: it requested transactions in its previous round, and none
-/// in this one.
+/// in this one. Also records this round's result for the next call.
 fn has_finished_fetching(round: &Round, links: &mut Links) -> bool {
     if round.findings.is_partial && round.sent == 0 {
         return false;
     }
     let Some(session) = links.active_link_to_mut(&round.peer) else { return false };
-    session.note_fetches(round.sent > 0) && round.sent == 0
+    let has_fetched_before = session.note_fetches(round.sent > 0);
+    has_fetched_before && round.sent == 0
 }

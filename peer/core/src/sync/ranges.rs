@@ -30,8 +30,8 @@ pub(crate) fn opening_query(lower: SyncBound, upper: SyncBound) -> RangeQuery {
 }
 
 /// The store queries for the remote peer's ranges. There are three cases:
-/// - The first range that the remote peer has listed or reported empty uses up `long_list`. Its list may have
-///   `list_ids` ids more than the remote peer has listed.
+/// - The first range that the remote peer has listed or reported empty may begin a backlog, so it gets a long
+///   list: up to `list_ids` ids more than the remote peer has listed.
 /// - Of each later range that is empty at the remote peer, the first `LIST_IDS_MAX` ids are listed.
 /// - Any other range is listed if it is small, and split otherwise.
 pub(crate) fn queries(remote: &[SyncRange], list_ids: usize) -> Vec<RangeQuery> {
@@ -95,8 +95,8 @@ pub(crate) struct Step {
     pub(crate) listed: Vec<ListedRange>,
     /// A range that differs did not fit into this message.
     pub(crate) partial: bool,
-    /// Ids held here that the remote peer has not reported so far. It may hold some of them, and the round
-    /// never takes those out. Only a later round or an acknowledgement can prove that it holds them.
+    /// Ids held here that the remote peer has not reported so far. The remote peer may still hold some of
+    /// them. Only a later round or an acknowledgement can prove that.
     pub(crate) missing_remotely: Vec<TxId>,
     /// Ids that the remote peer holds and this peer lacks, whether requested or not.
     pub(crate) missing: Vec<TxId>,
@@ -203,11 +203,10 @@ impl Step {
 
     /// Adds a list of ids to the message, or marks the step as partial if the list does not fit.
     fn list(&mut self, lower: SyncBound, upper: SyncBound, ids: Vec<TxId>, list_ids: usize) {
-        let before = self.count_listed();
-        if self.ranges.len() >= SYNC_RANGES_MAX
-            || before + ids.len() > SYNC_IDS_MAX
-            || before >= list_ids && !ids.is_empty()
-        {
+        let listed = self.count_listed();
+        let exceeds_frame = self.ranges.len() >= SYNC_RANGES_MAX || listed + ids.len() > SYNC_IDS_MAX;
+        let has_listed_enough = listed >= list_ids && !ids.is_empty();
+        if exceeds_frame || has_listed_enough {
             self.partial = true;
             return;
         }

@@ -18,8 +18,8 @@ pub(super) enum StepKind {
     Reply,
 }
 
-/// Whether a listed transaction is neither stored, arriving nor refused. `is_absent`: the store has shown
-/// that its range lacks it.
+/// Whether a listed transaction is neither stored, arriving nor refused. `is_absent`: the store has listed
+/// the whole range in which the remote peer has the transaction, and the transaction was not among them.
 pub(super) fn is_new(id: &TxId, is_absent: bool, transactions: &Dissemination, now: Time) -> bool {
     match transactions.seen.remembered(id, now) {
         TransactionStatus::New => true,
@@ -32,15 +32,9 @@ pub(super) fn is_new(id: &TxId, is_absent: bool, transactions: &Dissemination, n
 
 /// Requests transactions outside of a round's exchange, by an opening message without ranges.
 pub(super) fn request(link: LinkId, scope: Scope, want: Vec<TxId>, links: &mut Links, ctx: &mut Context) {
+    let step = Step { want, partial: true, ..Step::default() };
     // The round number is 0, because the message belongs to no round.
-    send_step(
-        link,
-        (0, scope),
-        Step { want, partial: true, ..Step::default() },
-        StepKind::Opening,
-        links,
-        ctx,
-    );
+    send_step(link, (0, scope), step, StepKind::Opening, links, ctx);
 }
 
 pub(super) fn send_step(

@@ -83,6 +83,7 @@ impl Turn {
 pub(crate) struct Transfer {
     /// The transactions that the round still waits for.
     pub(super) waiting: BTreeSet<TxId>,
+    /// How many transactions the round has requested.
     pub(super) asked: usize,
     /// How many of the awaited transactions were stored.
     pub(super) received: u64,
@@ -140,8 +141,9 @@ pub(crate) struct Round {
     pub(crate) scope: Scope,
     /// The registers that are compared, by id; empty with [`Scope::Open`].
     pub(crate) registers: Vec<RegisterId>,
-    /// The remote peer accepts nothing published before this time. With [`Scope::Private`], this is instead
-    /// the later of both peers' clock times, from which each register's limit is computed.
+    /// The remote peer accepts nothing published before this time. Private registers each have their own
+    /// floor, so with [`Scope::Private`] this is instead the later of the two peers' current times. Both
+    /// peers subtract each register's retention age from it.
     pub(crate) floor: WallTime,
     /// With [`Scope::Private`], transactions above this age are left out, because one of the peers does not
     /// keep them.

@@ -46,10 +46,10 @@ const ANSWER_TIMEOUT_MIN: Duration = Duration::from_millis(300);
 const TIMEOUTS_WITHOUT_BACKOFF: u32 = 3;
 /// Cap on `Schedule::timeouts_in_a_row`. At this count, the timeout has already reached `ANSWER_TIMEOUT_MAX`.
 const TIMEOUTS_MAX: u32 = TIMEOUTS_WITHOUT_BACKOFF + 3;
-/// While this peer catches up, it opens the next round once only this many transactions of the current round
-/// are outstanding. That is most of one request, because the next round's comparison takes about as long as
-/// those transactions take to arrive. The next round's list of ids (`SYNC_IDS_MAX`) begins with the
-/// outstanding transactions, and still has room for as many new ids.
+/// While this peer catches up, it opens the next round early, once only this many transactions of the current
+/// round are outstanding. The value is 7/8 of a full request, because the next round's comparison takes about
+/// as long as those transactions take to arrive. The next round lists the outstanding transactions again, and
+/// its list (`SYNC_IDS_MAX`) still has room for as many new ids.
 const NEXT_ROUND_AT: usize = IDS_PER_FRAME_MAX / 8 * 7;
 
 #[derive(Debug, Default)]
@@ -147,13 +147,16 @@ impl Schedule {
         // exclude them. For private registers, only the rounds on this link count. Another peer may have
         // listed ids of a private register that is not known here yet. The remote peer of this link need not
         // be a member of that register, and so must not see those ids.
-        let on_links =
+        let visible =
             self.rounds.iter().filter(|((other, _), _)| kind == RegisterKind::Open || *other == link);
-        let alike = on_links
+        let comparable = visible
             .map(|(_, round)| round)
             .filter(|round| round.kind() == kind && round.registers == registers);
-        let requested_by_id =
-            alike.flat_map(|round| &round.transfer.waiting).copied().take(IDS_PER_FRAME_MAX * 2).collect();
+        let requested_by_id = comparable
+            .flat_map(|round| &round.transfer.waiting)
+            .copied()
+            .take(IDS_PER_FRAME_MAX * 2)
+            .collect();
         let round = self.rounds.get_mut(&(link, side))?;
         round.findings.has_unsettled = true;
         let download = Round {
@@ -384,7 +387,6 @@ impl Schedule {
         }
     }
 
-    /// Removes and returns the rounds of a closed link.
     pub(crate) fn remove_link(&mut self, link: LinkId) -> Vec<(Side, Round)> {
         let sides = [
             Side::Own,
@@ -402,7 +404,7 @@ impl Schedule {
         mut check_wait: impl FnMut(LinkId, &Round) -> Option<Time>,
         now: Time,
     ) -> Vec<(LinkId, Side, Round)> {
-        let mut keys = Vec::new();
+        let mut ended_keys = Vec::new();
         self.check_at = None;
         for (&(link, side), round) in &self.rounds {
             // For a round under way, `has_timed_out` only means that a message or a transaction is still
@@ -410,10 +412,10 @@ impl Schedule {
             let waits = round.has_timed_out() && !round.is_abandoned() && now < round.time_limit();
             match waits.then(|| check_wait(link, round)).flatten() {
                 Some(at) => self.check_at = self.check_at.into_iter().chain([at, round.time_limit()]).min(),
-                None => keys.push((link, side)),
+                None => ended_keys.push((link, side)),
             }
         }
-        let ended: Vec<_> = keys
+        let ended: Vec<_> = ended_keys
             .into_iter()
             .filter_map(|(link, side)| Some((link, side, self.remove((link, side))?)))
             .collect();
@@ -430,7 +432,7 @@ impl Schedule {
         Some(round)
     }
 
-    /// When to call `finished` next.
+    /// When to call `finished` next: at the earliest deadline, or now if a download was abandoned.
     pub(crate) fn next_timeout(&self, now: Time) -> Option<Time> {
         let deadlines = self.rounds().map(|(.., round)| round.idle_deadline(Time::ZERO));
         deadlines

@@ -72,7 +72,7 @@ pub(super) fn is_allowed(round: &Round, ctx: &Context) -> bool {
 }
 
 /// The registers that a round's store queries cover, each with its floor; `None` for all open registers.
-/// `floor`: the higher of the two peers' floors. `age_max`: see [`age_max`].
+/// `floor` is the higher of the two peers' results of [`floor()`]. For `age_max`, see [`age_max()`].
 pub(super) fn selection(
     scope: Scope,
     registers: &[RegisterId],
@@ -92,8 +92,8 @@ pub(super) fn selection(
 /// headers, because it refuses the erasure. Otherwise, it would request those transactions in every round,
 /// they would fill the lists, and a drain would wait for it to hold them.
 ///
-/// Returns whether the store must be queried again. That is needed if a range began with a whole list of such
-/// transactions, because the range is then moved to begin after that list.
+/// Returns whether the store must be queried again. If the store has listed only the first ids of a range,
+/// and hiding leaves none of them to offer, the range is moved to begin after those ids.
 pub(super) fn hide_erased(
     ranges: &mut [SyncRange],
     views: &mut [RangeView],
@@ -104,15 +104,15 @@ pub(super) fn hide_erased(
     if !round.is_private() {
         return false;
     }
-    let mut has_skipped = false;
+    let mut has_moved_range = false;
     for (SyncRange { lower, upper, content }, view) in ranges.iter_mut().zip(views) {
         // An erasure applies only in its own register, and a list does not say which register an id belongs
-        // to. If the range spans several registers, an id is therefore hidden only after a peer has requested
-        // it once.
+        // to. If the range spans several registers, the register is looked up in `undeliverable`. That table
+        // has an id only after a peer has requested it once and could not store it.
         let mut covered = round.registers.iter().filter(|id| (lower.register..=upper.register).contains(*id));
-        let only = covered.next().copied().filter(|_| covered.next().is_none());
-        let is_erased = |id: &TxId| {
-            let Some(register) = only.or_else(|| ctx.erasures.undeliverable.get(id).copied()) else {
+        let only_register = covered.next().copied().filter(|_| covered.next().is_none());
+        let is_hidden = |id: &TxId| {
+            let Some(register) = only_register.or_else(|| ctx.erasures.undeliverable.get(id).copied()) else {
                 return false;
             };
             session.registers.refuses_header(register, id, ctx.now.time)
@@ -120,19 +120,19 @@ pub(super) fn hide_erased(
         let theirs = if let SyncContent::Ids(ids) = content { ids } else { &mut Vec::new() };
         match &mut view.detail {
             RangeDetail::First { ids, until }
-                if ids.iter().any(is_erased) && ids.iter().all(|id| is_erased(id) || theirs.contains(id)) =>
+                if ids.iter().any(is_hidden) && ids.iter().all(|id| is_hidden(id) || theirs.contains(id)) =>
             {
                 theirs.retain(|id| !ids.contains(id));
                 *lower = *until;
-                has_skipped = true;
+                has_moved_range = true;
             }
             RangeDetail::First { ids, .. } | RangeDetail::Ids(ids) => {
-                ids.retain(|id| !is_erased(id) || theirs.contains(id));
+                ids.retain(|id| !is_hidden(id) || theirs.contains(id));
             }
             RangeDetail::Parts(_) => {}
         }
     }
-    has_skipped
+    has_moved_range
 }
 
 /// Whether the remote peer of this link is as good a partner as any: it holds all open registers, or no
@@ -188,12 +188,12 @@ pub(super) fn is_settled(session: &Session, links: &Links, ctx: &Context) -> boo
 /// thin line stay valid longer.
 fn count_settled_intervals(session: &Session, shared: &[RegisterId], links: &Links, ctx: &Context) -> u32 {
     let is_pair = |id: &RegisterId| ctx.registers.get(id).is_some_and(|register| register.members.len() == 2);
-    let covers = |hub: &Session| {
+    let is_common_hub = |hub: &Session| {
         is_served_by(session, &hub.peer.id) && shared.iter().all(|id| hub.may_know(Some(*id), ctx))
     };
     if session.hubs.joins_client_and_hub {
         if shared.iter().all(is_pair) { PAIR_INTERVALS } else { SKIPPED_MAX }
-    } else if list_hub_links(links, ctx).any(covers) {
+    } else if list_hub_links(links, ctx).any(is_common_hub) {
         SERVED_INTERVALS
     } else {
         SKIPPED_MAX
@@ -204,7 +204,8 @@ fn count_settled_intervals(session: &Session, shared: &[RegisterId], links: &Lin
 /// allows. The peer that has waited longest is always among them, because it may be the only one that has a
 /// transaction or a declaration.
 pub(super) fn next_co_members(links: &mut Links, ctx: &Context) -> Vec<PeerId> {
-    let turn = |peer: &PeerId| {
+    // Sorts first the peer that was chosen longest ago.
+    let wait_order = |peer: &PeerId| {
         let session = links.active_link_to(peer)?;
         // The preference differs from peer to peer, so that they do not all begin with the same member.
         Some((
@@ -213,12 +214,15 @@ pub(super) fn next_co_members(links: &mut Links, ctx: &Context) -> Vec<PeerId> {
             *peer,
         ))
     };
-    let sets = ctx.registers.holder_sets();
-    let mut due: Vec<_> = sets.filter_map(|set| Some((set.iter().filter_map(turn).min()?, set))).collect();
-    due.sort_unstable_by_key(|(turn, _)| *turn);
+    // Each distinct list of members has one candidate, which is needed unless a chosen peer is on that list.
+    let member_lists = ctx.registers.holder_sets();
+    let mut candidates: Vec<_> = member_lists
+        .filter_map(|members| Some((members.iter().filter_map(wait_order).min()?, members)))
+        .collect();
+    candidates.sort_unstable_by_key(|(order, _)| *order);
     let mut chosen: Vec<PeerId> = Vec::new();
-    for ((.., peer), set) in due {
-        if chosen.len() < CO_MEMBERS_MAX && !chosen.iter().any(|peer| set.binary_search(peer).is_ok()) {
+    for ((.., peer), members) in candidates {
+        if chosen.len() < CO_MEMBERS_MAX && !chosen.iter().any(|peer| members.binary_search(peer).is_ok()) {
             chosen.push(peer);
         }
     }

@@ -101,13 +101,14 @@ pub(super) fn review_truncated_round(
     let elapsed = now.since(download.began);
     let source_rtt = links.get(source).and_then(|source| source.line.idle_rtt());
     let is_nearer = session.line.idle_rtt().is_some_and(|rtt| Some(rtt * 2) < source_rtt);
+    // If the round's peer has no measured rate yet, try it if it is much nearer, or if the download drags on.
     let may_be_faster = session
         .downloads
         .rate
         .map_or(is_nearer || elapsed > ROUND_MAX, |rate| rate > 2.0 * download.rate(now));
+    let is_too_slow = elapsed > RATE_CHECKED_AFTER && download.rate(now) < RATE_MIN;
     if source != link
-        && elapsed > RATE_CHECKED_AFTER
-        && download.rate(now) < RATE_MIN
+        && is_too_slow
         && may_be_faster
         && let Some(download) = schedule.get_mut(source, Side::Download(kind))
     {

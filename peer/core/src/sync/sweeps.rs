@@ -5,8 +5,8 @@
 //! refused transactions remain differences for ever. If they fill the messages, no round gets past them.
 //!
 //! A sweep solves this by comparing all ranges of the store in order. Each step looks like an ordinary round
-//! with one question and one answer, so the remote peer needs no support for sweeps. `Tiles` decides what to
-//! ask. This file decides when, and requests the missing transactions.
+//! with one question and one answer, so the remote peer needs no support for sweeps. `Tiles` keeps the ranges
+//! (*tiles*) and decides what to ask. This file decides when, and requests the missing transactions.
 //!
 //! A remote transaction is *settled* once this peer holds it or has refused it.
 
@@ -46,8 +46,8 @@ const PRIORITY_PERIOD: Duration = Duration::from_secs(1);
 /// Unanswered steps in a row after which a sweep is abandoned. If a fifth of all frames is lost, that happens
 /// once in 3,500 steps.
 const FAILURES_MAX: u32 = 8;
-/// Each refused transaction keeps a sweep's results valid for this much longer, so that at most ten refused
-/// transactions a second are fetched again.
+/// When a sweep's results expire, the next sweep fetches the refused transactions again. Each refused
+/// transaction adds this much to the lifetime of the results, so that at most ten a second are fetched.
 const MEMORY_PER_REFUSAL: Duration = Duration::from_millis(100);
 /// Each transaction that a sweep leaves unsettled delays the next sweep with that peer by this much, because
 /// the next sweep will find it again. Guess.
@@ -108,7 +108,6 @@ impl Sweep {
     }
 }
 
-/// All running and remembered sweeps.
 #[derive(Debug, Default)]
 pub(crate) struct Sweeps {
     /// The sweep that took the latest step is at the back.
@@ -173,21 +172,23 @@ impl Sweeps {
         let alike = || self.all.iter().filter(|sweep| sweep.has_registers_of(round));
         let running = || alike().filter_map(|sweep| sweep.progress.as_ref());
         let last = alike().find(|sweep| sweep.peer == round.peer);
-        if last.is_some_and(|last| last.progress.is_some() || now < last.paused_until)
-            || running().count() >= PARALLEL_MAX
-            || running().any(|other| now < other.began + HEAD_START)
-        {
+        let is_running_or_paused =
+            last.is_some_and(|last| last.progress.is_some() || now < last.paused_until);
+        let waits_for_others =
+            running().count() >= PARALLEL_MAX || running().any(|other| now < other.began + HEAD_START);
+        if is_running_or_paused || waits_for_others {
             return;
         }
-        // A peer that leaves must learn what the remote peer lacks, so it can skip no tile.
-        let is_leaving = ctx.lifecycle.is_draining || ctx.copy_checks.awaits_any(&round.registers);
+        // A peer that drains, or that checks which transactions only it holds, must learn what the remote
+        // peer lacks. It can therefore skip no tile.
+        let must_compare_all = ctx.lifecycle.is_draining || ctx.copy_checks.awaits_any(&round.registers);
         // Prefer the last sweep with this peer. A sweep with another peer is useful too, because peers mostly
         // hold the same transactions.
         let remembered = last
             .into_iter()
             .chain(alike().rev())
             .map(|sweep| &sweep.memory)
-            .find(|memory| now < memory.expires && memory.own_floor <= own_floor && !is_leaving);
+            .find(|memory| now < memory.expires && memory.own_floor <= own_floor && !must_compare_all);
         let (mut tiles, expires) = remembered.map_or_else(
             || (Tiles::default(), now + REFUSED_FOR),
             |memory| (memory.tiles.clone(), memory.expires),
@@ -208,7 +209,9 @@ impl Sweeps {
         });
     }
 
-    /// Opens the next step of the sweep that has waited longest, unless a round of this peer is under way.
+    /// Opens the next step of the sweep that has waited longest, unless a round of this peer is under way. A
+    /// sweep that cannot take a step is stopped, for example if its link is gone, the shared registers have
+    /// changed, or a backlog is in transit. The next sweep is then tried.
     pub(super) fn open_step(&mut self, schedule: &mut Schedule, links: &mut Links, ctx: &mut Context) {
         while !schedule.has_own_round()
             && let Some(index) = self.all.iter().position(|sweep| sweep.progress.is_some())

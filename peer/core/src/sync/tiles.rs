@@ -127,12 +127,13 @@ impl Tiles {
     /// of a register stays separate if possible, because new transactions keep changing it.
     fn merge_compared(&mut self) {
         while self.next > COMPARED_MAX {
-            let cost = |index: &usize| {
+            let merge_cost = |index: &usize| {
                 let one = &self.all[*index];
                 let other = &self.all[index + 1];
-                (self.lower(*index).register != other.upper.register, one.settled.count + other.settled.count)
+                let spans_registers = self.lower(*index).register != other.upper.register;
+                (spans_registers, one.settled.count + other.settled.count)
             };
-            let index = (0..self.next - 1).min_by_key(cost).unwrap_or(0);
+            let index = (0..self.next - 1).min_by_key(merge_cost).unwrap_or(0);
             let merged = self.all.remove(index);
             self.all[index].settled.merge(&merged.settled);
             self.next -= 1;
@@ -158,6 +159,7 @@ impl Tiles {
         (self.next..self.next + self.asked).map(|index| self.question(index)).collect()
     }
 
+    /// What to send for one tile. An empty list of ids makes the remote peer list all that it holds there.
     fn question(&self, index: usize) -> SyncRange {
         let Tile { upper, settled, state } = self.all[index];
         let content = match state {
@@ -235,7 +237,9 @@ impl Tiles {
                 }
                 from = range.upper;
             }
-            if from > self.lower(index) {
+            let is_in_answer = from > self.lower(index);
+            if is_in_answer {
+                // The answer may end within the tile. The rest is then asked again.
                 new.extend((from < tile.upper).then(|| Tile::new(tile.upper, TileState::Unchecked)));
             } else if is_partial && answer.first().is_none_or(|first| first.lower < tile.upper) {
                 // The answer is partial, so the remote peer may have left this tile out: ask again. Only
@@ -254,7 +258,9 @@ impl Tiles {
         missing
     }
 
-    /// Adds the tiles of a listed range to `new`. Returns the ids that this peer lacks.
+    /// Adds the tiles of a listed range to `new`. Returns the ids that this peer lacks. If this peer holds
+    /// too many transactions there for the store to list them, the range is split and asked again. If the
+    /// remote list is empty, there is nothing to fetch, so the range is not split.
     fn compare_list(
         &mut self,
         upper: SyncBound,

@@ -1,6 +1,7 @@
-//! Serves as observer and introducer for other peers behind NATs. The introducer tells each of two peers the
-//! public address at which it sees the other, and forwards the steps of their punch. It keeps no state about
-//! a pair, and opens no connection.
+//! Helps other peers behind NATs. As an *observer*, this peer tells a peer at which public address it sees
+//! that peer. As an introducer, it tells each of two peers the other's public address, and forwards the
+//! *steps* (messages) by which they agree on a punch. It keeps no state about a pair, and opens no
+//! connection.
 //!
 //! A peer on the introducer's own LAN is seen at a private address. It shares the introducer's NAT, so a peer
 //! on the internet is told the introducer's public IP address in its place.
@@ -53,13 +54,13 @@ pub(super) fn forward_step(link: LinkId, to: PeerId, step: PunchStep, net: &mut 
     let from = sender.peer.id;
     let address = sender.public_address();
     // A step without a known sender address, or to the sender itself, fails like one to an unlinked peer.
-    let onward = check_destination(net.links.active_link_to(&to).filter(|_| address.is_some() && to != from))
-        .and_then(|onward| {
-            // The answer will take the opposite way.
-            require_own_address(link, onward, net)?;
-            require_own_address(onward, link, net)?;
-            Ok(onward)
-        });
+    let target = net.links.active_link_to(&to).filter(|_| address.is_some() && to != from);
+    let onward = check_destination(target).and_then(|onward| {
+        // The answer will take the opposite way.
+        require_own_address(link, onward, net)?;
+        require_own_address(onward, link, net)?;
+        Ok(onward)
+    });
     match onward {
         Ok(onward) => {
             let Some(destination) = net.links.get(onward) else { return };
@@ -89,8 +90,8 @@ fn needs_translation(address: SocketAddr, destination: &Session) -> bool {
 }
 
 /// The address at which the remote peer of `destination` reaches `address`, if this peer's NAT preserves
-/// ports. The IP address is the one at which that same peer sees this one, so its lie would mislead only
-/// itself.
+/// ports. A private IP address is replaced by this peer's public one, as that same remote peer has reported
+/// it. So a remote peer that lies about the address misleads only itself.
 fn translate(address: SocketAddr, destination: &Session) -> SocketAddr {
     match destination.traversal.observed {
         Some(own) if needs_translation(address, destination) => SocketAddr::new(own.ip(), address.port()),

@@ -1,10 +1,10 @@
 //! `KnownPaths`: remembers the addresses of each punched link, and reopens a lost link at those addresses
 //! without an introducer. The driver stores them, so this also works after a restart.
 //!
-//! A punch succeeds only while both peers try. They cannot agree on a moment, so both try in *slots*: when
-//! the wall clock of the link's TLS client reaches a multiple of an interval. The other peer knows from the
-//! lost link how far its own clock differs. The interval doubles as a backoff, so the slots of a longer
-//! interval are also slots of a shorter one.
+//! A punch succeeds only while both peers try. They cannot agree on a moment, so both try in *slots*, such as
+//! every full 8 s of the wall clock. The clock of the lost link's TLS client counts, and the TLS server
+//! corrects its own clock by the difference that it measured on that link. The interval doubles as a backoff,
+//! so the slots of a longer interval are also slots of a shorter one.
 //!
 //! While this peer has a link to a *public peer*, which all members can dial, that peer can introduce it, so
 //! the retries are rare and soon end.
@@ -33,8 +33,9 @@ const INTERVAL_MIN_MS: u64 = 8_000;
 const INTERVAL_MAX_MS: u64 = 32_000;
 /// The attempts after which the interval doubles. Guess: most drops of a line end within a minute.
 const ATTEMPTS_PER_INTERVAL: u32 = 8;
-/// A clock may have been set since the link was lost. At the longest interval, the TLS server therefore
-/// delays every second slot by a growing multiple of this step, which is shorter than an attempt.
+/// A clock may have been set since the link was lost, so that the two peers' slots no longer meet. At the
+/// longest interval, the TLS server therefore searches for the new offset: it delays every second slot by a
+/// growing multiple of this step, which is shorter than an attempt.
 const SWEEP_STEP_MS: u64 = 4_000;
 /// How long a lost link is retried while this peer has a public peer. Guess: the remote peer may lack one.
 const RETRY_TIME_WITH_PUBLIC_PEER: Duration = Duration::from_secs(10 * 60);
@@ -46,7 +47,6 @@ const RECONNECT_DELAY: Duration = Duration::from_millis(200);
 /// A younger link is not connected again at once, so that links that keep breaking do not make a busy loop.
 const RECONNECT_AGE_MIN: Duration = Duration::from_secs(2);
 
-/// One path, and the attempts to reopen it.
 #[derive(Debug)]
 struct KnownPath {
     path: PunchedPath,
@@ -68,17 +68,19 @@ impl KnownPath {
         let doubled = INTERVAL_MIN_MS << (self.attempts / ATTEMPTS_PER_INTERVAL).min(8);
         let interval_ms = if has_public_peer { INTERVAL_MAX_MS } else { doubled.min(INTERVAL_MAX_MS) };
         let ahead_ms = if self.path.is_client { 0 } else { self.path.clock_ahead_ms };
-        let clock_ms = ctx.now.wall.as_unix_ms().saturating_add_signed(ahead_ms.saturating_neg());
-        let sweeps = !self.path.is_client && interval_ms == INTERVAL_MAX_MS;
+        let client_clock_ms = ctx.now.wall.as_unix_ms().saturating_add_signed(ahead_ms.saturating_neg());
+        let searches_offset = !self.path.is_client && interval_ms == INTERVAL_MAX_MS;
         let start_of = |slot: u64| {
-            // The last step is left out, so that the attempt ends before the next slot.
+            // The odd slots are delayed by 1, 2, … 6 steps in turn. Step 7 is left out, so that the attempt
+            // ends before the next slot.
             let steps = 1 + slot / 2 % (INTERVAL_MAX_MS / SWEEP_STEP_MS - 2);
-            let delay_ms = if sweeps && !slot.is_multiple_of(2) { steps * SWEEP_STEP_MS } else { 0 };
+            let delay_ms = if searches_offset && !slot.is_multiple_of(2) { steps * SWEEP_STEP_MS } else { 0 };
             slot.saturating_mul(interval_ms).saturating_add(delay_ms)
         };
-        let current = clock_ms / interval_ms;
-        let start_ms = if start_of(current) >= clock_ms { start_of(current) } else { start_of(current + 1) };
-        Duration::from_millis(start_ms.saturating_sub(clock_ms))
+        let current = client_clock_ms / interval_ms;
+        let start_ms =
+            if start_of(current) >= client_clock_ms { start_of(current) } else { start_of(current + 1) };
+        Duration::from_millis(start_ms.saturating_sub(client_clock_ms))
     }
 
     fn connect(&mut self, after: Duration, ctx: &mut Context) {
@@ -194,9 +196,9 @@ impl KnownPaths {
         let path =
             PunchedPath { clock_ahead_ms, last_seen: session.liveness.last_received.wall, ..known.path };
         *known = KnownPath { lost_at: Some(now), ..KnownPath::new(path, false) };
+        let is_ended_by_transport = session.phase == LinkPhase::Ready && !session.closure.superseded;
         if !is_arranging
-            && session.phase == LinkPhase::Ready
-            && !session.closure.superseded
+            && is_ended_by_transport
             && now.since(session.since.time) >= RECONNECT_AGE_MIN
             && ctx.lifecycle.phase == Phase::Running
         {

@@ -181,7 +181,7 @@ impl Traversal {
             return;
         }
         // Without a link to a peer, the view names the remote peer of any ordinary link as the way to it.
-        let hub =
+        let default_via =
             links.active().find(|session| session.is_ordinary()).map(|session| name_of(&session.peer.uri));
         let untried = punches::obstacle_of_untried(links, ctx);
         for peer in peers.iter_mut().filter(|peer| !membership.directory.is_reachable(&peer.id)) {
@@ -192,7 +192,7 @@ impl Traversal {
                 Some(_) => continue,
                 // No detour is shown if this peer has no link at all, or the other peer is shut out.
                 None if links.linked() == 0 || membership.connector.is_shut_out(&peer.id) => continue,
-                None => hub,
+                None => default_via,
             };
             let obstacle = if self.neighbours.is_blocked(&peer.id) {
                 Obstacle::BlockedOnLan

@@ -172,17 +172,18 @@ impl Neighbour {
         if let Some(op) = self.pending.filter(|_| waited >= ATTEMPT_TIMEOUT) {
             self.note_failure(op);
         }
-        let is_expected = is_cut_off || net.is_member(&peer);
-        self.hints.retain(|hint| may_dial(peer, hint.address, net) && (is_expected || !hint.has_failed));
+        // A neighbour that is no longer a member is not retried, unless this peer is cut off from the wider
+        // network. That neighbour dials this peer when it returns.
+        let is_worth_retrying = is_cut_off || net.is_member(&peer);
+        self.hints
+            .retain(|hint| may_dial(peer, hint.address, net) && (is_worth_retrying || !hint.has_failed));
         if self.pending.is_some()
             || self.dial_hint(peer, log, net)
             || waited < pause_after(self.failures, is_cut_off)
         {
             return;
         }
-        // A neighbour that is no longer a member is not dialled, unless this peer is cut off from the wider
-        // network. That neighbour dials this peer when it returns.
-        let proven = self.proven.filter(|address| is_expected && may_dial(peer, *address, net));
+        let proven = self.proven.filter(|address| is_worth_retrying && may_dial(peer, *address, net));
         if let Some(relay) =
             self.observer.and_then(|observer| net.links.active_link_to(&observer)).map(|session| session.link)
             && self.exchanges < EXCHANGES_MAX
@@ -200,8 +201,8 @@ impl Neighbour {
 
     /// Dials a hint if one is due, and returns whether it has.
     ///
-    /// The allowed dials are spread evenly, so that the link opens soon after a firewall was corrected. While
-    /// no beacons arrive, one dial is saved for the first beacon.
+    /// The allowed dials are spread evenly over the log's `WINDOW`, so that the link opens soon after a
+    /// firewall was corrected. While no beacons arrive, one dial is saved for the first beacon.
     fn dial_hint(&mut self, peer: PeerId, log: &mut AttemptLog, net: &mut Topology<'_>) -> bool {
         let now = net.ctx.now.time;
         let hears_beacons = self.heard_at.is_some_and(|at| now.since(at) < WINDOW);
@@ -213,8 +214,9 @@ impl Neighbour {
         let Hint { address, has_failed, .. } = self.hints[index];
         log.add(attempt_at(peer, address, net), now);
         self.dial(peer, address, net.ctx);
+        let even_pause = WINDOW / dials_max as u32;
         // The peer with the higher id halves its first pause, so that the two peers take turns.
-        let pause = WINDOW / dials_max as u32 / if !has_failed && net.ctx.me > peer { 2 } else { 1 };
+        let pause = if !has_failed && net.ctx.me > peer { even_pause / 2 } else { even_pause };
         self.hints[index] = Hint { address, next_dial: now + pause, pending: self.pending, has_failed };
         true
     }

@@ -61,18 +61,19 @@ pub(super) fn own_mapping(links: &Links) -> NatMapping {
         links.active().filter_map(|session| Some((session.ends?.local, session.traversal.observed?.port())));
     let mut observed: Vec<_> = observed.take(COMPARED_MAX).collect();
     observed.sort_unstable();
-    // The cases in order: no observer has answered; two observers see the same public port for one local
-    // port; they see different ports; the NAT has kept the local port; it has changed the port, and no second
-    // observer shows whether that port is stable.
+    let observers_agree = observed.windows(2).any(|pair| pair[0] == pair[1]);
+    let has_two_observers_of_a_port = observed.windows(2).any(|pair| pair[0].0 == pair[1].0);
+    let keeps_local_port = observed.iter().any(|(local, public_port)| local.port() == *public_port);
     if observed.is_empty() {
         NatMapping::Unknown
-    } else if observed.windows(2).any(|pair| pair[0] == pair[1]) {
+    } else if observers_agree {
         NatMapping::Stable
-    } else if observed.windows(2).any(|pair| pair[0].0 == pair[1].0) {
+    } else if has_two_observers_of_a_port {
         NatMapping::Varying
-    } else if observed.iter().any(|(local, port)| local.port() == *port) {
+    } else if keeps_local_port {
         NatMapping::Stable
     } else {
+        // The NAT has changed the port, and no second observer shows whether the new port is stable.
         NatMapping::Translated
     }
 }

@@ -30,7 +30,6 @@ pub(super) enum ProbeState {
     Impossible,
 }
 
-/// The last probe and its result.
 #[derive(Debug, Default)]
 pub(super) struct OtherFamily {
     /// When a probe began whose result has not arrived.
@@ -48,9 +47,9 @@ impl OtherFamily {
         ctx: &mut Context,
     ) -> Result<ObservedSource, ProbeState> {
         let now = ctx.now.time;
-        let is_ipv4 = introducer.ends.is_some_and(|ends| ends.local.is_ipv6());
+        let wants_ipv4 = introducer.ends.is_some_and(|ends| ends.local.is_ipv6());
         if let Some((at, source)) = self.result
-            && source.local.is_ipv4() == is_ipv4
+            && source.local.is_ipv4() == wants_ipv4
             && now.since(at) < RESULT_AGE_MAX
         {
             return Ok(source);
@@ -62,8 +61,8 @@ impl OtherFamily {
         }
         // IPv6 has no NAT, so only a global address leads to the internet.
         let has_family = |own: &LocalAddress| {
-            own.address.is_ipv4() == is_ipv4
-                && (is_ipv4 || AddressScope::of(own.address.ip()) == Some(AddressScope::Global))
+            own.address.is_ipv4() == wants_ipv4
+                && (wants_ipv4 || AddressScope::of(own.address.ip()) == Some(AddressScope::Global))
         };
         let peer = introducer.peer.id;
         let mut addresses =
@@ -71,12 +70,12 @@ impl OtherFamily {
         if introducer.dialled && !addresses.contains(&introducer.address) {
             addresses.push(introducer.address.clone());
         }
-        addresses.retain(|address| address.ip().is_none_or(|ip| ip.is_ipv4() == is_ipv4));
+        addresses.retain(|address| address.ip().is_none_or(|ip| ip.is_ipv4() == wants_ipv4));
         if addresses.is_empty() || !ctx.local_addresses.iter().any(has_family) {
             return Err(ProbeState::Impossible);
         }
         self.probed_at = Some(now);
-        ctx.output(Output::ObserveOtherFamily(FamilyProbe { peer, addresses, is_ipv4 }));
+        ctx.output(Output::ObserveOtherFamily(FamilyProbe { peer, addresses, is_ipv4: wants_ipv4 }));
         Err(ProbeState::Pending)
     }
 

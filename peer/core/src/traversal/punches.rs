@@ -6,7 +6,8 @@
 //! SYNs cross between the NATs.
 //!
 //! The peers that some members cannot dial form a ring by id. This peer punches to one of its *successors*
-//! (the next ids), and possibly along a *chord* (to a peer across the ring).
+//! (the next ids), and possibly along a *chord* (to a peer across the ring). `check` chooses those peers and
+//! sends the requests, and `receive_step` handles each step that arrives.
 
 use core::net::{IpAddr, SocketAddr};
 use core::ops::Range;
@@ -63,7 +64,6 @@ struct Source {
     reported: Option<SocketAddr>,
 }
 
-/// The punches under way, and the results of earlier ones.
 #[derive(Debug, Default)]
 pub(super) struct Punches {
     pairs: BTreeMap<PeerId, Pair>,
@@ -190,9 +190,9 @@ impl Punches {
         wanted
     }
 
-    /// The successors up to the first that is linked, can be dialled or is promising. A peer without a public
-    /// peer goes on to the second such successor, because once the first has failed, no peer could introduce
-    /// it to another.
+    /// The successors up to the first *working* one, which is linked, can be dialled, or may still be reached
+    /// by a punch. A peer without a link to a *public peer* (one that all members can dial) wants two working
+    /// successors, because if its only link failed, no peer could introduce it to another.
     fn choose_successors(&self, net: &Topology<'_>) -> Vec<PeerId> {
         let links_wanted = if net.has_public_peer() { 1 } else { 2 };
         let failed_max = if own_mapping(net.links).changes_ports() {
@@ -204,9 +204,10 @@ impl Punches {
         let mut working = 0;
         let mut failed = 0;
         for peer in &self.ring.successors {
-            if !needs_punch(peer, net) || failed < failed_max && self.is_promising(peer, net) {
+            let may_punch_more = failed < failed_max;
+            if !needs_punch(peer, net) || may_punch_more && self.is_promising(peer, net) {
                 working += 1;
-            } else if failed >= failed_max {
+            } else if !may_punch_more {
                 continue;
             } else if self.pairs.get(peer).is_some_and(Pair::has_failed) {
                 failed += 1;
@@ -263,13 +264,14 @@ impl Punches {
         if session.dialled || session.is_shortcut() {
             return Ok(Source { local, reported: None });
         }
-        // The introducer has dialled the peer port, from which no connection can leave.
+        // The introducer has dialled this peer, so the link uses the listening port, from which no connection
+        // can leave.
         local.set_port(net.ctx.rng.random_range(SPARE_PORTS));
         Ok(Source { local, reported: Some(local) })
     }
 
-    /// Handles a *step* (`Request`, `Accept`, `Start` or `Refuse`) of `peer`, which the introducer on `link`
-    /// has forwarded. A request is answered; any other step is ignored unless this peer waits for it.
+    /// Handles a step of `peer`, which the introducer on `link` has forwarded together with the `address` at
+    /// which it sees `peer`. A request is answered; any other step is ignored unless this peer waits for it.
     pub(super) fn receive_step(
         &mut self,
         link: LinkId,
@@ -280,7 +282,8 @@ impl Punches {
     ) {
         let now = net.ctx.now.time;
         let stage = self.pairs.get(&peer).map_or_default(|pair| pair.stage);
-        match (step, stage, step.own_address().or(address)) {
+        let remote_address = step.own_address().or(address);
+        match (step, stage, remote_address) {
             // Of two requests that have crossed, the one from the lower id goes on.
             (_, Stage::Requested { .. }, _) if step.is_request() && net.ctx.me < peer => {}
             (_, _, Some(to)) if step.is_request() => {
@@ -293,12 +296,8 @@ impl Punches {
                 Some(to),
             ) if introducer == link => {
                 self.pair(peer).mapping = step.mapping();
-                self.connect(
-                    link,
-                    peer,
-                    Route { from, to, is_self_reported: step.own_address().is_some() },
-                    net,
-                );
+                let route = Route { from, to, is_self_reported: step.own_address().is_some() };
+                self.connect(link, peer, route, net);
             }
             (PunchStep::Start, Stage::Accepted { introducer, route }, _) if introducer == link => {
                 self.connect(link, peer, route, net);

@@ -33,8 +33,9 @@ impl Ring {
     }
 }
 
-/// A distance that is independent of the order of the ring. For about seven peers in ten, being nearest is
-/// mutual, so they have a chord.
+/// A distance that is independent of the order of the ring: the ring sorts by the first bits of the ids, and
+/// the rotation makes later bits count most. For about seven peers in ten, being nearest is mutual, so they
+/// have a chord.
 fn chord_distance(one: PeerId, other: PeerId) -> u64 {
     (one.prefix() ^ other.prefix()).rotate_left(32)
 }

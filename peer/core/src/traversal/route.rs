@@ -27,8 +27,9 @@ impl Route {
         sources.map(move |source| Attempt { source: Some(source), target: self.to.ip() })
     }
 
-    /// Whether `to` is plausible as the address of another NAT. The introducer sees private addresses only if
-    /// it has one itself, and an address on this peer's own LAN is ruled out.
+    /// Whether `to` is plausible as the address of another NAT. A private address is plausible only if the
+    /// introducer has seen the remote peer there, and has a private address itself. An address on this peer's
+    /// own LAN is ruled out.
     pub(super) fn is_plausible(self, introducer: &Session, ctx: &Context) -> bool {
         let Self { from, to, is_self_reported } = self;
         let introducer_scope = introducer.ends.and_then(|ends| AddressScope::of(ends.remote.ip()));

@@ -13,6 +13,7 @@ use crate::view::Size;
 #[derive(Debug, Default)]
 pub(crate) struct Bans {
     bans: BTreeMap<(Subject, BannedBy), Ban>,
+    /// How many of the bans are of IP networks. Without any, `of_address` skips its scan.
     networks: usize,
 }
 
@@ -81,19 +82,19 @@ impl Bans {
     /// Replaces the configured bans. Returns the added and the removed ones.
     pub(crate) fn configure(&mut self, bans: Vec<Ban>) -> (Vec<Ban>, Vec<Ban>) {
         let configured = self.bans.iter().filter(|((_, by), _)| *by == BannedBy::Configuration);
-        let gone: Vec<_> = configured
+        let dropped_keys: Vec<_> = configured
             .filter(|((subject, _), _)| !bans.iter().any(|ban| ban.subject == *subject))
             .map(|(key, _)| *key)
             .collect();
-        let gone = gone.iter().filter_map(|key| self.remove(key)).collect();
-        let mut new = Vec::new();
+        let removed = dropped_keys.iter().filter_map(|key| self.remove(key)).collect();
+        let mut added = Vec::new();
         for ban in bans {
             let is_known = self.bans.contains_key(&(ban.subject, BannedBy::Configuration));
             if !is_known && self.add(ban.clone()) {
-                new.push(ban);
+                added.push(ban);
             }
         }
-        (new, gone)
+        (added, removed)
     }
 
     /// Removes and returns the expired bans. The look-ups above do not check `until`, so a ban stays in force

@@ -60,6 +60,8 @@ impl Trust {
         self.plan_end_of_bans(ctx);
     }
 
+    /// Sets the timer for the ban that ends first. Bans end by the *presumed* time, which is earlier than the
+    /// wall clock while this peer suspects that its clock is ahead.
     pub(crate) fn plan_end_of_bans(&self, ctx: &mut Context) {
         if let Some(end) = self.bans.next_end() {
             let now = ctx.clock.presumed_time();

@@ -34,9 +34,7 @@ struct QuarantinedTransaction {
     /// The peer that sent it; not at fault.
     from: PeerId,
     distrust: Distrust,
-    /// When it was quarantined.
     since: WallTime,
-    /// When it was last refused.
     refused_at: Time,
 }
 

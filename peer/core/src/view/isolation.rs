@@ -27,6 +27,7 @@ impl SparePaths {
             peer.link.as_ref().is_some_and(is_within_lan) && !has_public_address(&peer.addresses)
         };
         let mut ring: Vec<&PeerView> = peers.iter().filter(is_neighbour).collect();
+        // The ring begins after `me`, so its first entry has the next id, and its last the previous one.
         ring.sort_by_key(|peer| (peer.id < me, peer.id));
         let mut neighbours: Vec<String> =
             ring.first().into_iter().chain(ring.last()).map(|peer| peer.uri.clone()).collect();
@@ -66,6 +67,7 @@ pub fn list_isolated<'a>(peers: &'a BTreeMap<String, Option<SparePaths>>) -> BTr
     }
     let mut visited = BTreeSet::new();
     let mut isolated = BTreeSet::new();
+    // Each connected group of neighbours is one LAN.
     for first in peers.keys() {
         let mut lan = Vec::new();
         let mut pending = vec![first.as_str()];

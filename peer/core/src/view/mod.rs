@@ -46,7 +46,6 @@ impl State {
 /// The peer at a glance.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StatusView {
-    /// How well it is linked.
     pub state: State,
     /// Peers known, itself not counted.
     pub peers_known: usize,
@@ -56,11 +55,9 @@ pub struct StatusView {
     pub sites: usize,
     /// The number of rows in the grid; 1 if every peer is sent everything.
     pub rows: u32,
-    /// This peer's row.
     pub row: u32,
     /// This peer's advertised addresses.
     pub addresses: Vec<Address>,
-    /// Submissions under way.
     pub submissions_pending: usize,
     /// Bodies being fetched.
     pub fetches_pending: usize,
@@ -72,8 +69,8 @@ pub struct StatusView {
     pub outbox: u64,
     /// The part of `outbox` that is in open registers, as far as it is tracked in memory.
     pub outbox_open: u64,
-    /// Transactions accepted here that no peer which is meant to keep them is known to hold. They include
-    /// `outbox`.
+    /// Transactions accepted here that no destination (a peer that is meant to keep them) is known to hold.
+    /// They include `outbox`.
     pub undelivered: u64,
     /// The part of `undelivered` that is not in `outbox`, by register.
     pub delivery_waits: Vec<DeliveryWait>,
@@ -87,7 +84,6 @@ pub struct StatusView {
     pub drain: Option<DrainView>,
     /// Transactions quarantined because their signer is not trusted.
     pub quarantined: usize,
-    /// Bans in force.
     pub bans: usize,
     pub bootstrap: Vec<BootstrapView>,
     /// Number of established links per transport.
@@ -127,7 +123,7 @@ impl fmt::Display for DuplicateView {
     }
 }
 
-/// Transactions that another peer has confirmed, but none that is meant to keep them.
+/// Transactions that have a copy at another peer, but not yet at a destination.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeliveryWait {
     /// The full name of their private register; `None` for all open registers.
@@ -225,15 +221,14 @@ pub struct RegisterView {
     /// The declarations that this peer follows only if its administrator consents: claims to the register's
     /// ownership, and the declaration of another register with the same name.
     pub offered: Vec<Arc<SignedDeclaration>>,
-    /// Whether this peer is a member.
     pub is_member: bool,
     /// Whether this peer takes part. If it has left or suspended the register, `is_member` is false.
     pub participation: Participation,
     /// Other members that have reported leaving the register.
     pub left: Vec<PeerId>,
-    /// The transactions that none of the members compared since
-    /// [`Input::CheckCopies`](crate::Input::CheckCopies) holds. Some may belong to other registers. `None`:
-    /// no member was compared.
+    /// The result of [`Input::CheckCopies`](crate::Input::CheckCopies): the transactions that this peer
+    /// holds, and that no member compared since then holds. Some may belong to other registers. `None`: no
+    /// member was compared.
     pub uncovered: Option<Vec<TxId>>,
     /// The members, including this peer, that are known to keep less of the register than it declares,
     /// because of their `retention.privateAge`.
@@ -332,13 +327,10 @@ pub enum OutboxRoute {
 /// One quarantined transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QuarantineView {
-    /// The signed header with its certificate.
     pub envelope: Arc<Envelope>,
     /// The peer that sent it; not at fault.
     pub from: PeerId,
-    /// Why its signature is not trusted.
     pub distrust: Distrust,
-    /// When it was quarantined.
     pub since: WallTime,
 }
 
@@ -358,7 +350,6 @@ pub struct DrainView {
 /// One other peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerView {
-    /// SHA-256 of its URI.
     pub id: PeerId,
     /// SPIFFE URI.
     pub uri: String,
@@ -366,7 +357,6 @@ pub struct PeerView {
     pub row: u32,
     /// Its current incarnation: later starts have higher ones.
     pub incarnation: u64,
-    /// Its advertised addresses.
     pub addresses: Vec<Address>,
     /// The configured label for its location.
     pub site: String,
@@ -374,9 +364,7 @@ pub struct PeerView {
     pub zone: String,
     /// Program and version.
     pub software: String,
-    /// Whether it is a partial peer.
     pub is_partial: bool,
-    /// The link to it, if there is one.
     pub link: Option<LinkView>,
     /// How the peer is reached, if neither it nor this peer can be dialled and their link is relayed or
     /// absent. `None` if the peer is banned, revoked or removed, or there is no link at all.
@@ -404,7 +392,6 @@ impl PeerView {
 pub struct LinkedPeer {
     pub link: LinkId,
     pub id: PeerId,
-    /// Whether it is a partial peer.
     pub is_partial: bool,
 }
 
@@ -422,7 +409,6 @@ pub struct SeriesRetention {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LinkView {
     pub link: LinkId,
-    /// Whether this peer dialled the link.
     pub dialled: bool,
     /// Address dialled, or source address.
     pub address: Address,

@@ -18,6 +18,5 @@ pub struct Arrival<'a> {
     /// The transaction's position, from 1.
     pub position: u64,
     pub header: &'a Header,
-    /// Time of arrival.
     pub received: WallTime,
 }

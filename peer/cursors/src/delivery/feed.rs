@@ -11,8 +11,9 @@
 //! ranges of positions in which it passes only the numbers of the excluded transactions; see
 //! [`super::skipped`].
 //!
-//! A transaction's predecessor may lie before the start window. The feed then *looks back*: it reads earlier
-//! windows, so that it does not report that predecessor as missing.
+//! A transaction's *predecessor*, which has the previous sequence number, may lie before the start window.
+//! The feed then *looks back*: it reads earlier windows, so that it does not report that predecessor as
+//! missing.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -73,7 +74,6 @@ pub struct Feed {
     held_at_start: u64,
     /// `FeedStep::CaughtUp` has been returned.
     is_caught_up: bool,
-    /// Last position read.
     read_to: u64,
     /// When the earliest transaction of the start window arrived. If an origin started after this time, the
     /// subscription sees all its sequence numbers.
@@ -166,8 +166,9 @@ impl Feed {
                 after: 0,
             });
         }
-        let is_waiting = self.order.lowest_waiting().is_some_and(|lowest| lowest <= self.held_at_start);
-        if !self.is_caught_up && self.read_to >= self.held_at_start && !is_waiting {
+        let has_undelivered_history =
+            self.order.lowest_waiting().is_some_and(|lowest| lowest <= self.held_at_start);
+        if !self.is_caught_up && self.read_to >= self.held_at_start && !has_undelivered_history {
             self.is_caught_up = true;
             return FeedStep::CaughtUp(self.read_to);
         }
@@ -220,14 +221,7 @@ impl Feed {
             let age = now.wall.as_unix_ms().saturating_sub(received);
             // The wait for predecessors counts from the transaction's arrival, not from this read.
             let until = now.time + PREDECESSOR_WAIT.saturating_sub(Duration::from_millis(age));
-            // An incarnation is the time at which the origin started, or up to INCARNATION_SPREAD_MS later.
-            // The subscription will see its sequence 1 if the origin started within the start window, and so
-            // recently that retention has removed none of its transactions.
-            // If the transaction is dated after its arrival, the origin's clock is at least that far ahead.
-            let lead_ms = header.published.as_unix_ms().saturating_sub(received);
-            let started = header.incarnation.saturating_sub(INCARNATION_SPREAD_MS).saturating_sub(lead_ms);
-            let is_from_first = started >= self.window_begin.as_unix_ms()
-                && received.saturating_sub(header.incarnation) <= RETAINED_MS;
+            let is_from_first = self.will_see_first_number(header, received);
             if is_reconciled(header, stored.received) {
                 self.order.note_reconciled(position, until);
             }
@@ -237,6 +231,17 @@ impl Feed {
         // `false`: a predecessor may still lie further on in the log, so no wait ends by its deadline.
         items.extend(self.order.take_overdue(position, false, now.time));
         items
+    }
+
+    /// Whether the subscription will see sequence number 1 of the header's incarnation. It will if the origin
+    /// started within the start window, and so recently that retention has removed none of its transactions.
+    fn will_see_first_number(&self, header: &Header, received_ms: u64) -> bool {
+        // If the transaction is dated after its arrival, the origin's clock is at least that far ahead.
+        let lead_ms = header.published.as_unix_ms().saturating_sub(received_ms);
+        // An incarnation is the time at which the origin started, or up to `INCARNATION_SPREAD_MS` later.
+        let started = header.incarnation.saturating_sub(INCARNATION_SPREAD_MS).saturating_sub(lead_ms);
+        started >= self.window_begin.as_unix_ms()
+            && received_ms.saturating_sub(header.incarnation) <= RETAINED_MS
     }
 
     /// The highest position at which a stretch that begins now may end. `None`: the subscription is too close

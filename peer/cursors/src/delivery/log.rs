@@ -17,17 +17,13 @@ pub enum LogItem {
     Transaction(StoredTransaction),
     /// Retention has removed the transactions at `from..=to`, or another store has assigned these positions.
     Removed {
-        /// The first position.
         from: u64,
-        /// The last position.
         to: u64,
     },
     /// The positions `from..=to` were never assigned, because the store continued after them when it was
     /// opened, or their transactions were set aside. No subscriber misses a transaction.
     Unassigned {
-        /// The first position.
         from: u64,
-        /// The last position.
         to: u64,
     },
 }
@@ -37,7 +33,6 @@ pub enum LogItem {
 pub struct StoredTransaction {
     /// Position in the log. Positions ascend, with gaps.
     pub position: u64,
-    /// Header, signature and certificate.
     pub envelope: Arc<Envelope>,
     /// When the transaction arrived.
     pub received: WallTime,
