@@ -75,6 +75,7 @@ pub struct LeaseStatus {
     pub expires_in: Duration,
 }
 
+/// The state of one cursor from which its status and its warnings are derived.
 pub(crate) struct Diagnosis<'a> {
     pub(crate) session: &'a Session,
     pub(crate) queue: &'a WorkQueue<QueuedEvent>,
@@ -101,10 +102,12 @@ impl Diagnosis<'_> {
         });
         let holdings = count_holdings(live().map(|(_, lease)| lease));
         let lapsed = self.find_lapsed_workers(workers, now);
+        // No consumer asks for transactions, and none has a lease.
         let is_deserted = silence >= STANDSTILL_WAIT && live().next().is_none();
         let shown = workers.iter().filter(|(name, worker)| {
-            let is_missed = lapsed.contains(*name) && (is_deserted || now.since(worker.heard) < FORGET_AFTER);
-            worker.is_present(now) || holdings.contains_key(*name) || is_missed
+            let shows_as_lapsed =
+                lapsed.contains(*name) && (is_deserted || now.since(worker.heard) < FORGET_AFTER);
+            worker.is_present(now) || holdings.contains_key(*name) || shows_as_lapsed
         });
         let statuses = shown.map(|(name, worker)| WorkerStatus {
             name: Arc::clone(name),
@@ -119,7 +122,8 @@ impl Diagnosis<'_> {
             },
         });
         let refused = refusals.list(&self.session.filter, now);
-        let of_transactions = self.explain_stuck();
+        // Why the cursor is stuck. Transactions that keep failing are reported before failing consumers.
+        let of_transactions = self.explain_failing_transactions();
         let of_consumers = if of_transactions.is_some() {
             None
         } else if self.queue.unfinished() == 0 {
@@ -165,7 +169,7 @@ impl Diagnosis<'_> {
     }
 
     /// Returns a message if failing transactions block the cursor because they cannot be parked.
-    fn explain_stuck(&self) -> Option<String> {
+    fn explain_failing_transactions(&self) -> Option<String> {
         // With `park_after == 0` the policy never parks. Otherwise the cursor is stuck if a transaction has
         // used up its attempts, and an outage or a full dead-letter list prevents parking it.
         let is_stuck = if self.queue.policy.park_after == 0 {

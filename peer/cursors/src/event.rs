@@ -108,8 +108,8 @@ pub enum Notice {
     CreatedTwice(Arc<str>),
     /// The cursor has parked a transaction.
     Parked(Arc<str>, TxId, ParkedEntry),
-    /// A worker's lease has expired with so many open `events`. `unlogged` counts the cursor's leases that
-    /// have expired without a notice since the previous one.
+    /// A worker's lease has expired while `events` of its events had no result. `unlogged` counts the
+    /// cursor's leases that have expired without a notice since the previous notice.
     LeaseExpired { cursor: Arc<str>, worker: Arc<str>, events: usize, unlogged: u64 },
     /// This peer's store is failing, so the peer lets the other keepers serve its cursors until the store
     /// works again.

@@ -1,5 +1,5 @@
-//! Decides which expired leases of a cursor's workers are logged. An anonymous consumer may let a lease
-//! expire while it is healthy.
+//! Limits the log lines about expired leases of a cursor's workers to one per `LOG_INTERVAL`. The leases of
+//! anonymous consumers are never logged, because a healthy anonymous consumer may let its lease expire.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,8 @@ pub(crate) struct ExpiryLog {
 }
 
 impl ExpiryLog {
-    /// Counts a lease that has expired with so many open events. Returns a notice if one is due.
+    /// Counts a lease that has expired while `events` of its events had no result. Returns a notice if one is
+    /// due.
     pub(crate) fn note(
         &mut self,
         cursor: &Arc<str>,

@@ -1,8 +1,9 @@
 //! Serves the consumers of one cursor as a consumer group: each consumer takes batches, and each event goes
 //! to one consumer.
 //!
-//! A consumer *settles* its batch by reporting its results. The group keeps the requests that wait, and
-//! decides whose turn it is. [`BatchSender`] makes the batches, from the events in [`PendingEvents`].
+//! [`ConsumerGroup::serve`] queues a request for a batch as a [`Waiter`], and [`ConsumerGroup::advance`]
+//! answers the waiters in turn. The consumer then *settles* its batch by reporting its results.
+//! [`BatchSender`] makes the batches, from the events in [`PendingEvents`].
 //!
 //! [`Workers`] decides how much a worker gets, and [`Resumption`] lets the worker keep what it is running
 //! after its lease has ended or the cursor has come from another peer.
@@ -59,13 +60,12 @@ pub(crate) struct ConsumerGroup {
     workers: Workers,
     awaited: AwaitedWorkers,
     waiters: VecDeque<Waiter>,
-    /// Requests to resume batches, each with the batches that are lost. They get their reply once the log is
-    /// read, so that the results which follow can be stored at once.
+    /// Requests to resume batches, each with the batches that its worker cannot keep. The reply waits until
+    /// the log is read, so that the worker's next results can be stored at once.
     resuming: Vec<(RequestId, Vec<BatchId>)>,
     /// When a consumer last sent a request or got a reply.
     last_used: Time,
-    /// The last consumer heard from has said that it stops or has cancelled its request, or the leases were
-    /// released.
+    /// The last consumer heard has stopped or cancelled its request, or the leases were released.
     has_left: bool,
     /// When the waiting consumers next need `advance`.
     deadline: Option<Time>,
@@ -114,6 +114,7 @@ impl ConsumerGroup {
             ConsumerRequest::Take(mut take) => {
                 self.pending.queue.policy = take.policy;
                 self.pending.ahead.wanted = take.max;
+                // If there is no room for another worker, the consumer is served as an anonymous one.
                 take.worker.take_if(|worker| !self.workers.register(worker, now));
                 if let Some(worker) = &take.worker {
                     self.workers.set_waiting(&worker.name, true, now);
@@ -190,8 +191,9 @@ impl ConsumerGroup {
         };
         let lease = self.pending.queue.lease_mut(number).expect("it was just found");
         let worker = lease.holder.as_ref().map(|holder| Arc::clone(&holder.name));
+        // Successes of transactions that the worker has resumed, but whose jobs are not in its lease.
         let reserved = lease.take_reserved_successes(results);
-        // A resumed batch has begun earlier than its lease, so its time says nothing.
+        // A resumed batch has begun earlier than its lease, so it does not show the worker's speed.
         let pace = lease.resumed.is_none().then(|| (lease.count_settled(results), now.since(lease.granted)));
         let done = match then {
             AfterResults::Extend(lease) => self.pending.queue.extend(number, results, reason, lease, now),
@@ -222,7 +224,7 @@ impl ConsumerGroup {
         if let Some((events, time)) = pace {
             self.workers.note_pace(name, events, time);
         }
-        // A request that waits on another connection has counted this batch.
+        // A waiting request of the same worker still counts this batch among those that it holds.
         let waiting = self.waiters.iter_mut().filter_map(|waiter| waiter.take.worker.as_mut());
         for worker in waiting.filter(|worker| worker.name == *name) {
             worker.held = worker.held.saturating_sub(1);
@@ -237,7 +239,6 @@ impl ConsumerGroup {
         self.advance(cx);
     }
 
-    /// Parks or drops failing transactions for an administrator.
     pub(crate) fn set_aside(
         &mut self,
         cx: &mut Context<'_>,
@@ -393,7 +394,7 @@ impl ConsumerGroup {
         times.into_iter().filter(|time| *time > now).chain(self.pending.queue.next_expiry()).min()
     }
 
-    /// When `advance` has to run next. Successes are shared even while no consumer waits.
+    /// When `advance` has to run next. Even without waiters, it must store the successes of resumed batches.
     pub(crate) fn deadline(&self) -> Option<Time> {
         let look_up = self.pending.resumption.next_look_up().filter(|_| fails_over(&self.session().name));
         self.deadline.into_iter().chain(look_up).min()
@@ -426,7 +427,7 @@ impl ConsumerGroup {
         )
     }
 
-    /// The entries of the workers that may be running something when another subscription begins.
+    /// The workers for which the cursor's next subscription must wait, as hashes from [`make_entry`].
     /// `accepts_workers`: this peer still gives out batches, so a worker that holds nothing may get one.
     pub(crate) fn list_workers(&self, cx: &Context<'_>, accepts_workers: bool) -> Vec<u64> {
         let now = cx.now.time;

@@ -30,7 +30,6 @@ pub(crate) enum HandOver {
 }
 
 impl HandOver {
-    /// Begins the hand-over, unless it has begun already.
     pub(crate) fn begin(&mut self, now: Time) {
         if *self == Self::NotBegun {
             *self = Self::Closing { until: now + CLOSING_MAX };
@@ -66,7 +65,6 @@ impl HandOver {
         matches!(self, Self::NotBegun | Self::Closing { .. })
     }
 
-    /// Whether the hand-over has begun and is not done yet.
     pub(crate) fn is_in_progress(self) -> bool {
         !matches!(self, Self::NotBegun | Self::Done)
     }

@@ -12,8 +12,9 @@ use crate::failover::{CursorReplica, FilterHistory, Selection, TrackId};
 
 /// The filters of a track, widened. An empty list means that the track may want any transaction.
 ///
-/// The list is empty if this peer was not sent the filter of the keeper that claimed the cursor. A keeper
-/// before 0.5.0 does not count the private registers that it does not know.
+/// The list is empty if this peer was not sent the filter of the cursor's server (`replica.filter`). The
+/// history alone cannot be trusted then: before 0.5.0, a keeper leaves the private registers that it does not
+/// know out of `private_count`.
 pub(crate) fn list_selections(replica: &CursorReplica, track: TrackId) -> Vec<Selection> {
     let filters = replica.history.filters().filter(|(own, _)| *own == track && replica.filter.is_some());
     filters.map(|(_, filter)| filter.widened()).collect()
@@ -21,9 +22,10 @@ pub(crate) fn list_selections(replica: &CursorReplica, track: TrackId) -> Vec<Se
 
 /// Returns the replica's history for a subscriber that claims the cursor with `selection`.
 ///
-/// A keeper before 0.5.0 does not count a private register that it does not know. The history then
-/// shows no private register, although the replica's filter is hidden because of one. If `selection`
-/// names none either, the subscriber has dropped that register, so the current filter is incomplete.
+/// Say that the last subscriber read `acme/orders` at a keeper before 0.5.0, which did not know that register
+/// and so did not count it. This peer then has a claim without a filter, and a history without a private
+/// register. If `selection` names no private register either, the subscriber has dropped `acme/orders`. The
+/// current filter is marked as incomplete, so that the subscriber gets a new track.
 pub(crate) fn count_unknown_register(replica: &CursorReplica, selection: &Selection) -> FilterHistory {
     let names_private = |selection: &Selection| selection.labels.values().any(Option::is_some);
     let is_filter_hidden = replica.claim.is_some() && replica.filter.is_none();

@@ -1,7 +1,8 @@
 //! Stores the updates that this peer receives from other keepers.
 //!
 //! A message is confirmed only when all its updates are durable, because an update that failed may have
-//! contained parked transactions. The sender repeats what is not confirmed.
+//! contained parked transactions. The sender repeats what is not confirmed. [`Inbox::receive`] begins to
+//! store each update, and [`Inbox::finish_update`] confirms the message after the last one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -51,7 +52,6 @@ impl Inbox {
         from: PeerId,
         mut message: ExchangeMessage,
     ) {
-        // `in_use` lists the cursors that have consumers at the sender.
         keeper.set_in_use(from, std::mem::take(&mut message.in_use));
         let Some(exchange) = &mut keeper.exchange else { return };
         let is_accepted = exchange.accepts(&from, &message) && self.pending.len() < MESSAGES_MAX;
@@ -106,7 +106,7 @@ fn begin_update(cx: &mut Context<'_>, message: u64, name: &Arc<str>, mut update:
     let mut start = Start::Earliest;
     if let Some(rival) = known.filter(|known| known.identity.life == update.identity.life) {
         if let Some(identity) = find_common_start(rival.identity, update.identity) {
-            // A publishing peer with a slow clock can date a wanted transaction before the common start.
+            // The start goes by arrival, because an origin's slow clock can date a transaction too early.
             start = Start::ReceivedFrom(WallTime::from_unix_ms(identity.started_unix_ms));
             update = CursorReplica::empty(identity);
         }
@@ -127,6 +127,7 @@ pub(crate) fn write_new_replica(
     position: u64,
 ) {
     leave_out_removed(cx.store, None, &mut update);
+    // A cursor from the earliest transaction starts before any removed one for which it owes a gap.
     let find_start = |track| match start {
         Start::Earliest => find_replica_start(cx.store, &update, track, position),
         _ => position,

@@ -1,4 +1,6 @@
-//! Decides whether this peer serves a cursor, or redirects the client to another peer.
+//! Decides whether this peer serves a cursor, or redirects the client to another peer. The service calls a
+//! `check_*` method before it handles a request, and the method's error is the redirect. [`CursorExchange`]
+//! knows which keepers are alive, and chooses among them.
 
 use std::collections::BTreeMap;
 
@@ -111,7 +113,7 @@ impl Keeper {
             && self.exchange.as_ref().is_some_and(|exchange| !exchange.is_leaving())
     }
 
-    /// Whether this keeper has caught up, and is neither handing over nor stepping back.
+    /// Whether this keeper has caught up, and is not leaving because of a hand-over or a failing disk.
     pub(crate) fn is_serving(&self) -> bool {
         self.hand_over == HandOver::NotBegun
             && self.exchange.as_ref().is_some_and(|exchange| exchange.is_settled() && !exchange.is_leaving())

@@ -44,7 +44,6 @@ impl BatchResults {
     /// The consumer has not begun the batch.
     pub const NONE: Self = Self::Counts { processed: 0, failed: 0 };
 
-    /// The result of the event with this index in the batch.
     fn get(&self, index: usize) -> EventResult {
         match self {
             Self::Each(each) => each.get(index).copied().unwrap_or(EventResult::Open),
@@ -144,9 +143,7 @@ pub(crate) struct Holder {
 /// A batch that is with a consumer.
 #[derive(Debug)]
 pub(crate) struct Lease<T> {
-    /// When the consumer got it.
     pub(crate) granted: Time,
-    /// When it ends.
     pub(crate) until: Time,
     /// The deliveries that have no result yet, each with its index in the batch.
     pub(crate) jobs: Vec<(usize, Job<T>)>,

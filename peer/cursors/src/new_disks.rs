@@ -76,9 +76,9 @@ pub(crate) struct NewDisks {
 }
 
 impl NewDisks {
-    /// Takes a message of another keeper, and claims the cursors whose gaps that keeper cannot report. Such a
-    /// cursor is served by that keeper, and has not passed a transaction that it may want and that this peer
-    /// had removed by the time that keeper caught up.
+    /// Takes a message of the keeper `from`. If its disk is new, this peer examines each claim of that keeper
+    /// once. This peer takes the cursor over if the cursor has not passed a transaction that it may want, and
+    /// retention had removed that transaction here before `from` caught up.
     pub(crate) fn receive(
         &mut self,
         cx: &mut Context<'_>,
@@ -98,6 +98,7 @@ impl NewDisks {
             examined: BTreeMap::new(),
             takeovers: BTreeMap::new(),
         });
+        // Age 0 means that the keeper is still catching up, so it may also miss the latest removals.
         if age_ms == 0 && removed_to > disk.removed_to {
             disk.removed_to = removed_to;
             disk.examined.clear();

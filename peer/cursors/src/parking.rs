@@ -107,8 +107,8 @@ impl Parking {
         }
     }
 
-    /// Lets the cursor pass the `fresh` transactions whose retry is in the queue. They stay on the list until
-    /// that retry succeeds.
+    /// Lets the cursor pass the newly read (`fresh`) transactions whose retry is already in the queue. They
+    /// stay on the list until that retry succeeds.
     pub(crate) fn pass_retried(
         &self,
         cx: &mut Context<'_>,
@@ -174,8 +174,8 @@ impl Parking {
     }
 }
 
-/// Takes transactions out of the queue that a retry may bring back. A named worker that is running one keeps
-/// a reservation for it, so that the retry goes to no other worker meanwhile.
+/// Takes parked or dropped transactions out of the queue. If a worker is running one, its id stays in that
+/// worker's `Lease::reserved`, so that an administrator's retry goes to no other worker meanwhile.
 pub(crate) fn remove_reserving(
     queue: &mut WorkQueue<QueuedEvent>,
     ids: &BTreeSet<TxId>,

@@ -1,8 +1,9 @@
 //! Holds the events of a cursor from their reading until they are acknowledged or parked.
 //!
 //! An event first waits in `ReadAhead`, and is in the [`WorkQueue`] once a consumer has got it. The
-//! [`Session`] records the acknowledgements and stores them in the cursor. A worker can reserve the
-//! transactions that it is running, see [`Resumption`].
+//! [`Session`] records the acknowledgements and stores them in the cursor. After a failover or an expired
+//! lease, a worker *reserves* the transactions that it is still running (see [`Resumption`]). It may thus
+//! process a transaction before this peer has read it.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -44,7 +45,7 @@ impl PendingEvents {
     pub(crate) fn read(&mut self, cx: &mut Context<'_>) {
         loop {
             self.ahead.fill(cx, &mut self.session, &self.queue);
-            let count = self.ahead.fresh.len();
+            let read_count = self.ahead.fresh.len();
             self.parking.pass_retried(cx, &mut self.session, &mut self.ahead.fresh);
             let processed = self.resumption.match_jobs(
                 &mut self.queue,
@@ -56,10 +57,12 @@ impl PendingEvents {
                 self.acknowledge(cx, processed);
                 self.session.save(cx, None);
             }
-            if self.ahead.fresh.len() == count {
+            let has_kept_all = self.ahead.fresh.len() == read_count;
+            if has_kept_all {
                 break;
             }
         }
+        // Looks up the processed transactions that the reader has not reached, for `share_successes`.
         let ids = self.resumption.take_look_ups(cx.now.time);
         if !ids.is_empty() && fails_over(&self.session.name) {
             let purpose =
@@ -69,7 +72,7 @@ impl PendingEvents {
     }
 
     /// Stores the sequence numbers of transactions that a worker has processed before the reader has reached
-    /// them. `found` is `None` if the read has failed.
+    /// them, so that the other keepers learn of them. `found` is `None` if the read has failed.
     pub(crate) fn share_successes(&mut self, cx: &mut Context<'_>, found: Option<LogData>) {
         let mut numbers = Vec::new();
         for stored in found.map_or_default(LogData::into_transactions) {

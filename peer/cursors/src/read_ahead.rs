@@ -158,9 +158,9 @@ impl ReadAhead {
     }
 }
 
-/// How many more events may be unacknowledged. Transactions that have used up their attempts count only as
-/// far as they split the acknowledged positions into runs. The cursor can thus reach good transactions behind
-/// a long series of bad ones.
+/// How many more events may be unacknowledged. `WINDOW` exists to limit the stored runs, and 1,000
+/// consecutive bad transactions split off only one run. So those that have used up their attempts
+/// (`exhausted`) count at most once per run, and the cursor can reach the good transactions behind them.
 pub(crate) fn count_room(session: &Session, queue: &WorkQueue<QueuedEvent>) -> usize {
     let unfinished = queue.unfinished();
     let exhausted = queue.exhausted();

@@ -1,6 +1,10 @@
 //! Turns the log into the events of one subscription: transactions, gaps and erasures. [`Feed`] decides their
 //! order. This module decides what to read, and whether each position is delivered or skipped. It does no
-//! I/O: its owner polls it, and performs the reads that it requests.
+//! I/O: its owner calls [`Reader::poll_output`], performs the requested reads, and passes their results to
+//! [`Reader::handle`].
+//!
+//! Far behind the end of the log, a subscription with a filter reads in *stretches*: ranges of positions from
+//! which the store's index selects the transactions that may match.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -270,8 +274,7 @@ impl Reader {
         })
     }
 
-    /// Far behind the end of the log, a subscription with a filter has the store's index find its
-    /// transactions. Returns the last position of such a read, and its filter.
+    /// The last position and the filter of the next stretch; `None` if every transaction has to be read.
     fn plan_stretch(&self, position: u64, store: &dyn StoreView) -> Option<(u64, Arc<Selection>)> {
         let end_max = self.feed.stretch_end_max(store.head())?;
         let relevant = self.relevant.as_ref()?;
@@ -335,8 +338,7 @@ impl Reader {
         }
     }
 
-    /// Takes a part of the log of which the store has returned only the relevant transactions. The positions
-    /// between them are skipped. The part begins at the position `from`.
+    /// Takes a stretch that begins at the position `from`. Skips the positions between its transactions.
     fn accept_stretch(&mut self, now: Now, from: u64, stretch: FilteredLog) {
         let FilteredLog { to, transactions, skipped } = stretch;
         self.feed.begin_stretch(
@@ -452,7 +454,6 @@ impl Reader {
     }
 }
 
-/// The step that skips a run, unless the run is empty.
 fn skip(run: Run) -> Option<Step> {
     (run.0 <= run.1).then_some(Step::Ready(ReaderOutput::Record(Mark::Skipped(run))))
 }

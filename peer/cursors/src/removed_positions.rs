@@ -1,7 +1,8 @@
 //! Decides whether a cursor may silently pass positions whose transactions retention has removed, or has to
 //! report a gap.
 //!
-//! The store remembers the numbers of removed transactions, so they can be looked up in the cursor's replica.
+//! Say that retention has removed position 7 here, which held an origin's number 3. If the replica shows that
+//! number 3 was acknowledged at another keeper, the cursor passes position 7 without a gap.
 //!
 //! A removed transaction is *owed* in a track if the track's filter may select it and no keeper has passed
 //! its number there. Its position then stays unacknowledged, and may become a gap when this peer serves the
@@ -33,8 +34,8 @@ fn is_passed(replica: &CursorReplica, track: TrackId, range: &RemovedRange) -> b
     replica.has_passed(track, &range.stream, range.numbers) && !was_republished_in_vain(replica, track, range)
 }
 
-/// Whether a range had expired before the cursor's start, was republished since, and has expired again before
-/// a subscriber acknowledged it. The cursor has left out only the earlier copies.
+/// Whether a range needs a gap although it counts as missed before the cursor's start. That happens if its
+/// origin republished it after the start, and it expired again before a subscriber acknowledged it.
 fn was_republished_in_vain(replica: &CursorReplica, track: TrackId, range: &RemovedRange) -> bool {
     let covers = |numbers: &AcknowledgedNumbers| numbers.covers_range(&range.stream, range.numbers);
     let start = || read_start_times(&replica.first).remove(&range.stream.private());
@@ -110,10 +111,10 @@ pub(crate) fn find_replica_start(
     owed.map(|(first, _)| first.saturating_sub(1)).fold(earliest, u64::min)
 }
 
-/// The positions in `after + 1..=end` that this peer may acknowledge because of the progress in the replica:
-/// those of the stored transactions whose numbers are acknowledged there, and the empty positions around them
-/// at which no removed transaction is owed. `held` must list all stored transactions in that range that are
-/// not acknowledged here, by position.
+/// The positions in `after + 1..=end` that this peer may acknowledge in an import. A stored transaction
+/// qualifies if the replica has acknowledged its number. An empty position qualifies only if no removed
+/// transaction is owed there. `held` must list all stored transactions in that range that are not
+/// acknowledged here, by position.
 pub(crate) fn find_passable(
     store: &dyn StoreView,
     replica: &CursorReplica,
@@ -169,12 +170,13 @@ pub(crate) fn find_passed_numbers(
     for range in removed.iter() {
         let next_run = runs.get(runs.partition_point(|(_, to)| *to < range.positions.0));
         // A restore or a longer retention can bring removed transactions back, at new positions.
-        let is_gone = || kept_from.get(&range.stream.private()).is_some_and(|from| range.published < *from);
+        let cannot_return =
+            || kept_from.get(&range.stream.private()).is_some_and(|from| range.published < *from);
         // This peer also passes unwanted ranges when it imports progress. They are left out, because a keeper
         // before 0.5.0 may still deliver them under a wider filter.
         if next_run.is_some_and(|run| overlap(*run, range.positions))
             && is_wanted(range, &selections)
-            && is_gone()
+            && cannot_return()
             && passed.lacks(range.positions).is_empty()
         {
             numbers.add(range.stream, &[range.numbers]);

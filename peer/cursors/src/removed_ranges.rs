@@ -2,7 +2,8 @@
 //! them, so that a cursor can tell whether its subscriber has got those transactions from another peer, or
 //! must be told that it has missed them.
 //!
-//! To bound memory, neighbouring ranges are joined, and finally the oldest are *evicted*.
+//! To bound memory, ranges with consecutive numbers are joined, and finally the oldest are *evicted*. Two
+//! such ranges that are left unjoined, such as 1-5 and 6-9, form a *split*.
 
 use std::collections::BTreeMap;
 
@@ -94,9 +95,8 @@ fn limit_splits(ranges: &mut Vec<RemovedRange>) {
             let to = ranges[*at].numbers.1;
             (u128::from(to - from) << 32) / (u128::from(last - to) + 1)
         };
-        let Some(at) = splits().nth(SPLITS_MAX).and_then(|_| splits().min_by_key(relative_length)) else {
-            return;
-        };
+        let first_excess = splits().nth(SPLITS_MAX);
+        let Some(at) = first_excess.and_then(|_| splits().min_by_key(relative_length)) else { return };
         let next = ranges.remove(at);
         ranges[at - 1].join(&next);
     }

@@ -105,7 +105,6 @@ impl Replication {
         }
     }
 
-    /// Serves again after a hand-over.
     pub(crate) fn resume(&mut self, now: Time, keeper: &mut Keeper) {
         keeper.hand_over = HandOver::NotBegun;
         self.next_tick = now;
@@ -122,7 +121,6 @@ impl Replication {
         self.refuses_progress = self.probe.is_some();
     }
 
-    /// Reports a fault of the store, unless it equals the last one reported.
     pub(crate) fn report(&mut self, cx: &mut Context<'_>, fault: StoreFault) {
         if self.fault.as_ref() != Some(&fault) {
             self.fault = Some(fault.clone());
@@ -135,6 +133,7 @@ impl Replication {
         if self.deadline(keeper).is_some_and(|tick| tick <= cx.now.time) {
             self.tick(cx, keeper, sessions);
         }
+        // `translation` runs the exports and imports, and returns a result when it has visited every track.
         if let Some(pass) = self.translation.advance(cx) {
             self.is_send_due = true;
             let is_complete = pass.fault.is_none() && !pass.has_more_to_export;

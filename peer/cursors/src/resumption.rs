@@ -197,6 +197,7 @@ impl Resumption {
         now: Time,
     ) -> Vec<QueuedEvent> {
         self.successes.retain(|_, success| now.since(success.reported) < SUCCESS_WAIT);
+        // For each reserved transaction: the number of its lease, and its index in the batch.
         let mut places = BTreeMap::new();
         for (number, lease) in queue.leases() {
             places.extend(lease.reserved.iter().map(|(index, id)| (*id, (number, *index))));

@@ -192,6 +192,7 @@ impl Parts {
             }
             Input::Message(from, mut message) => {
                 if self.keeper.remotes().contains(&from) {
+                    // After a takeover, this peer will wait for the workers that the sender lists.
                     let source = ListSource::Keeper { id: from, incarnation: message.incarnation };
                     self.worker_lists.insert(source, std::mem::take(&mut message.workers), cx.now.time);
                     self.new_disks.receive(cx, &mut self.keeper, from, &message);
@@ -331,6 +332,7 @@ impl Parts {
             }
         }
         if let Some(group) = self.sessions.groups.get(name) {
+            // The new group must wait until the old group's workers have said what they are running.
             let source = ListSource::Subscription { generation: group.session().generation };
             self.worker_lists.insert(source, group.list_workers(cx, false), cx.now.time);
         }

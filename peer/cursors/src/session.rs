@@ -116,15 +116,15 @@ impl Session {
         let Some(replica) = store.replica(&self.name) else { return !fails_over(&self.name) };
         let history = &replica.history;
         let selection = &self.filter.selection;
+        let has_same_claim = (replica.identity, replica.claim) == (self.identity, self.claim);
+        let has_same_track = || history.find_track(selection) == Some(self.track);
         let knows_gap = || self.has_filter_gap && history.last_passed() <= self.history.last_passed();
+        let has_new_gap = || history.has_missed(selection) && !knows_gap();
         // A keeper with a new disk can repeat an earlier claim, whose filter may then win the merge.
         let has_own_filter =
             || replica.filter.as_ref().is_none_or(|shared| shared.encoded == self.filter.encoded);
-        (replica.identity, replica.claim) == (self.identity, self.claim)
-            && (*history == self.history
-                || history.find_track(selection) == Some(self.track)
-                    && has_own_filter()
-                    && (!history.has_missed(selection) || knows_gap()))
+        let fits_new_history = || has_same_track() && has_own_filter() && !has_new_gap();
+        has_same_claim && (*history == self.history || fits_new_history())
     }
 
     /// Records what has become of positions that the reader has read.

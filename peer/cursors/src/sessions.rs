@@ -210,8 +210,8 @@ impl Sessions {
         self.get(name).is_some_and(|session| session.is_current(store))
     }
 
-    /// The entries of the workers for which the next server of their cursor must wait. `accepts_workers`:
-    /// this peer still gives out batches.
+    /// Hashes of the workers for which the next server of their cursor must wait. `accepts_workers`: this
+    /// peer still gives out batches.
     pub(crate) fn list_workers(&self, cx: &Context<'_>, accepts_workers: bool) -> Vec<u64> {
         let groups = self.groups.iter().filter(|(name, _)| fails_over(name)).map(|(_, group)| group);
         groups.flat_map(|group| group.list_workers(cx, accepts_workers)).collect()

@@ -1,13 +1,14 @@
 //! Tells the other keepers where a cursor starts. They then report no gap for transactions that their
-//! retention has removed before that start.
+//! retention has removed before that start. The keeper that creates the cursor calls [`record_start`], and
+//! each keeper applies the result with [`leave_out_removed`].
 //!
 //! The keeper that creates a cursor may never have had those transactions, so it cannot name their numbers.
 //! It names a time of publication instead: one for the open registers, and one for each private register,
 //! because each has its own retention.
 //!
-//! The replica lists acknowledged sequence numbers by stream. It stores a start time as the range `time..` of
-//! a reserved stream. A merge takes the union, and so keeps the earliest time. The time for a private
-//! register is sent only to that register's members, like all its streams.
+//! The replica lists acknowledged sequence numbers by stream. It stores a start time as if the numbers
+//! `time..` of a reserved stream were acknowledged. A merge takes the union, and so keeps the earliest time.
+//! The time for a private register is sent only to that register's members, like all its streams.
 
 use std::collections::BTreeMap;
 
@@ -98,7 +99,7 @@ pub(crate) fn find_former_start(name: &str, replica: &CursorReplica) -> Option<S
     (started_ms > 0).then(|| Start::Time(WallTime::from_unix_ms(started_ms.saturating_sub(margin_ms))))
 }
 
-/// The update that gives such a cursor the start times of its track [`TrackId::START`].
+/// The update that fills the track [`TrackId::START`] of a cursor that [lacks its start](lacks_start).
 pub(crate) fn record_former_start(store: &dyn StoreView, replica: &CursorReplica) -> CursorReplica {
     let mut update =
         CursorReplica { first: copy_start_times(replica), ..CursorReplica::empty(replica.identity) };

@@ -74,8 +74,8 @@ pub(crate) fn is_erased(store: &dyn StoreView, stored: &StoredTransaction) -> bo
     stored.is_erased || private.is_some_and(|register| store.is_erased(register, &stored.envelope.id()))
 }
 
-/// Whether a cursor that once existed is gone. A missing cursor that other keepers store too may only not
-/// have arrived yet.
+/// Whether a cursor that once existed is gone. A cursor that fails over counts as deleted only if its replica
+/// says so, because a missing replica may still arrive from another keeper.
 pub(crate) fn is_deleted(store: &dyn StoreView, name: &str) -> Result<bool, StoreFault> {
     if fails_over(name) {
         return Ok(store.replica(name).is_some_and(|replica| replica.identity.is_deleted()));

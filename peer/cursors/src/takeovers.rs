@@ -1,8 +1,8 @@
 //! Takes a cursor from a peer that is still running, without repeating what was acknowledged there.
 //!
-//! The previous keeper still accepts acknowledgements of what it has delivered, but reports them only with
-//! its next tick. A subscriber that acknowledges there and then comes here is faster than that report. The
-//! first subscription after a takeover therefore waits, counted from the subscriber's arrival.
+//! The previous keeper still accepts acknowledgements of what it has delivered, but reports them only every
+//! 200 ms. A subscriber can acknowledge there and arrive here before that report. The first subscription
+//! after a takeover therefore waits for `REPORT_WAIT`, counted from the subscriber's arrival.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,8 +13,8 @@ use sorcha_peer_core::types::PeerId;
 use crate::effects::{Context, WritePurpose};
 use crate::failover::{CursorReplica, SharedFilter};
 
-/// How long another keeper may need to report an acknowledgement: a tick of 200 ms, a write at each peer, and
-/// a message.
+/// How long another keeper may need to report an acknowledgement: 200 ms until it sends, a write at each
+/// peer, and a message.
 const REPORT_WAIT: Duration = Duration::from_secs(1);
 
 /// The cursors that this peer has taken from a running keeper, and that have had no subscription since.

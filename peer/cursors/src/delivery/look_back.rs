@@ -44,19 +44,19 @@ impl LookBack {
         Self { position: 0, is_needed: false, since, windows_left: WINDOWS_MAX }.continue_before(window)
     }
 
-    /// Whether the next window may hold transactions that overtook a known backlog. It is then read as soon
-    /// as a predecessor is lacking.
+    /// Whether the next window may hold transactions that overtook a known backlog. If so, the subscription
+    /// reads that window as soon as a transaction lacks its predecessor.
     pub(super) fn is_in_backlog(self) -> bool {
         self.since.is_some()
     }
 
-    /// Moves on to the window before this one. `None` if the log or the allowed windows are used up. The
-    /// backlog ends at a window that has none of it and begins before it was published.
+    /// Moves on to the window before `window`. `None` if the log or the allowed windows are used up.
     pub(super) fn continue_before(self, window: WindowSummary) -> Option<Self> {
         let position = window.first_position - 1;
         let windows_left = self.windows_left.checked_sub(1)?;
-        let since =
-            self.since.filter(|since| window.backlog_published.is_some() || window.first_received >= *since);
+        // The backlog ends at a window that has no backlog transaction and began to arrive before `since`.
+        let has_backlog = window.backlog_published.is_some();
+        let since = self.since.filter(|since| has_backlog || window.first_received >= *since);
         let is_needed = self.is_needed && since.is_some();
         (position > 0).then_some(Self { position, is_needed, since, windows_left })
     }
@@ -73,7 +73,7 @@ pub(super) fn summarize(window: &[Arrival<'_>]) -> Option<WindowSummary> {
 }
 
 /// The earliest time at which a transaction that may be part of a backlog was published. `None` if it arrived
-/// promptly. A date well after the arrival shows that the clocks disagree, so the age may be any.
+/// promptly. A date well after the arrival shows that the clocks disagree, so the result is then time 0.
 fn backlog_published(stored: &Arrival<'_>) -> Option<WallTime> {
     let published = stored.header.published;
     if published.as_unix_ms().saturating_sub(stored.received.as_unix_ms()) >= RECONCILED_AFTER_MS {

@@ -1,10 +1,9 @@
 //! The logic of a subscription: what the subscriber gets next and in which order, which gaps are reported,
 //! and what is acknowledged.
 //!
-//! The caller that serves a
-//! subscriber asks [`Feed::next_step`] what to do, reads the store accordingly, passes the result in, and
-//! delivers what comes out. [`Progress`] tracks deliveries and acknowledgements, and [`CursorState`] is the
-//! part that is stored.
+//! The caller that serves a subscriber asks [`Feed::next_step`] what to do, reads the store accordingly,
+//! passes the result in, and delivers what comes out. [`Progress`] tracks deliveries and acknowledgements,
+//! and [`CursorState`] is the part that is stored.
 
 mod arrival;
 mod cursor;

@@ -1,5 +1,6 @@
 //! Restores the order in which transactions were published: decides which can be delivered now, and which
-//! wait for an earlier one.
+//! wait for an earlier one. The subscription's `Feed` passes each transaction that it reads to
+//! [`StreamOrder::accept`], and calls [`StreamOrder::take_overdue`] to end waits.
 //!
 //! In this file, a stream spans all incarnations of its origin. An origin has one stream for each private
 //! register, and one that all open registers share. A peer that holds only some open registers would see
@@ -63,19 +64,15 @@ const BEFORE_UNKNOWN_MAX: usize = 4096;
 pub enum FeedItem {
     /// The transaction at this position.
     Transaction {
-        /// The transaction's position.
         position: u64,
         /// A later transaction of its stream was delivered before.
         late: bool,
     },
-    /// Sequences that have not arrived; both ends included.
+    /// The sequences `from..=to`, which have not arrived.
     Gap {
         origin: PeerId,
-        /// The origin's incarnation.
         incarnation: u64,
-        /// First missing sequence.
         from: u64,
-        /// Last missing sequence.
         to: u64,
         /// The register within which they are numbered; `None`: the series that all open registers share.
         register: Option<String>,
@@ -136,8 +133,8 @@ struct StreamQueue {
 }
 
 impl StreamQueue {
-    /// The missing sequences that a transaction has to wait for, within its own incarnation. Those in
-    /// `before_start` are not missing.
+    /// The missing sequences that a transaction has to wait for, within its own incarnation. If `next` is 3
+    /// and `before_start` has 5, then sequence 8 waits for the runs 3-4 and 6-7.
     fn missing_before(&self, (incarnation, sequence): Number) -> impl Iterator<Item = Run> {
         let mut next =
             if incarnation == self.incarnation { self.next.min(sequence) } else { sequence.min(1) };
@@ -294,8 +291,7 @@ impl StreamOrder {
         self.reconciles_until = self.reconciles_until.max(until);
     }
 
-    /// Extends the wait of the streams whose origin `is_awaited`, which means that its earlier transactions
-    /// are on their way.
+    /// Extends the wait of each stream whose origin has earlier transactions on their way (`is_awaited`).
     pub(super) fn hold(&mut self, is_awaited: impl Fn(&PeerId) -> bool, now: Time) {
         if self.waiting == 0 {
             return;
@@ -309,26 +305,24 @@ impl StreamOrder {
 
     /// Until when a transaction waits for its predecessors.
     fn end_of_wait(&self, queue: &StreamQueue, waiting: &Waiting) -> Time {
-        if waiting.has_overtaken
-            && queue.waiting.values().next().is_some_and(|first| first.position == waiting.position)
-        {
+        let is_first =
+            || queue.waiting.values().next().is_some_and(|first| first.position == waiting.position);
+        if waiting.has_overtaken && is_first() {
             // No sequence number shows whether the previous incarnation is complete, so the wait is only
-            // `INCARNATION_WAIT` from the arrival, unless the stream is held.
+            // `INCARNATION_WAIT` from the arrival (`until` minus `PREDECESSOR_WAIT`), unless the stream is
+            // held.
             return (waiting.until + INCARNATION_WAIT).before(PREDECESSOR_WAIT).max(queue.held_until);
         }
-        waiting
-            .until
-            .max(queue.held_until)
-            .max(queue.advances_until)
-            .max(self.reconciles_until.min(waiting.until + CATCHING_UP_WAIT_MAX))
+        let for_reconciliation = self.reconciles_until.min(waiting.until + CATCHING_UP_WAIT_MAX);
+        waiting.until.max(queue.held_until).max(queue.advances_until).max(for_reconciliation)
     }
 
     /// Whether so many positions have been read after a waiting transaction that its predecessors are no
     /// longer expected.
     fn is_far_behind(&self, queue: &StreamQueue, waiting: &Waiting, read_to: u64) -> bool {
         let from = waiting.counted_from.max(queue.advanced_at);
-        self.reconciled_to.max(from) + READ_AHEAD_MAX <= read_to
-            || from + READ_AHEAD_CATCHING_UP_MAX <= read_to
+        let is_far_past_reconciled = self.reconciled_to.max(from) + READ_AHEAD_MAX <= read_to;
+        is_far_past_reconciled || from + READ_AHEAD_CATCHING_UP_MAX <= read_to
     }
 
     /// Records that the next `count` positions were never assigned, so that they do not count towards the
@@ -414,8 +408,8 @@ impl StreamOrder {
         items
     }
 
-    /// Adds a run of sequence numbers that the filter excludes. Their transactions are open ones that lie
-    /// between the positions `from` and `to`, and are not read. Returns what can be delivered now.
+    /// Like [`Self::accept`], for a run of sequence numbers that the filter excludes. Their transactions are
+    /// open ones between the positions `from` and `to`, and are not read. Returns what can be delivered now.
     pub(super) fn accept_skipped(
         &mut self,
         run: SequenceRun,
@@ -463,12 +457,13 @@ impl StreamOrder {
         let mut items = Vec::new();
         while self.waiting > 0 {
             let is_due = |queue: &StreamQueue| {
-                queue.held_until <= now
-                    && (is_read || queue.advanced_at < read_to)
-                    && queue.waiting.values().any(|waiting| {
-                        self.is_far_behind(queue, waiting, read_to)
-                            || is_read && self.end_of_wait(queue, waiting) <= now
-                    })
+                let is_held = queue.held_until > now;
+                let is_advancing = !is_read && queue.advanced_at >= read_to;
+                let has_waited_enough = |waiting: &Waiting| {
+                    self.is_far_behind(queue, waiting, read_to)
+                        || is_read && self.end_of_wait(queue, waiting) <= now
+                };
+                !is_held && !is_advancing && queue.waiting.values().any(has_waited_enough)
             };
             let found = self.streams.iter().find(|(_, queue)| is_due(queue));
             let Some(stream) = found.map(|(stream, _)| *stream) else { break };
@@ -482,7 +477,6 @@ impl StreamOrder {
         self.all_waiting().map(|(queue, waiting)| self.end_of_wait(queue, waiting)).min()
     }
 
-    /// The lowest position that waits.
     pub(super) fn lowest_waiting(&self) -> Option<u64> {
         self.all_waiting().map(|(_, waiting)| waiting.position).min()
     }

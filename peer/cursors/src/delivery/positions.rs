@@ -32,6 +32,7 @@ pub fn position_before_start(last: u64, wall: WallTime, random: u64) -> u64 {
     match last {
         0 if wall < WallTime::CLOCK_SET_MIN => RANDOM_START_MIN + random % RANDOM_START_MIN,
         _ if by_clock > last => by_clock,
+        // The clock is behind the positions: skip `START_DISTANCE`, plus a random distance.
         _ => {
             let spread = (POSITIONS_END.saturating_sub(last) / RANDOM_DISTANCE_DIVISOR).max(START_DISTANCE);
             last.saturating_add(START_DISTANCE + random % spread)

@@ -11,16 +11,12 @@ use sorcha_peer_core::types::PeerId;
 
 use super::{Run, RunSet};
 
-/// Consecutive sequence numbers of one origin in open registers.
+/// The sequence numbers `from..=to` of one origin in open registers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SequenceRun {
-    /// The publishing peer.
     pub origin: PeerId,
-    /// The origin's incarnation.
     pub incarnation: u64,
-    /// The first sequence number.
     pub from: u64,
-    /// The last sequence number, included.
     pub to: u64,
 }
 

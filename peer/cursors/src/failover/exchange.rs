@@ -4,6 +4,10 @@
 //! A keeper sends every other keeper the changes that it lacks, one message at a time, and resends until the
 //! message is confirmed. The protocol tolerates lost, duplicated and reordered messages. Messages also serve
 //! as heartbeats.
+//!
+//! The caller sends what [`CursorExchange::poll_message`] returns. It passes each incoming message to
+//! [`CursorExchange::receive`], stores the updates, and then calls [`CursorExchange::confirm`].
+//! [`CursorExchange::route`] says which keeper serves a cursor.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -31,7 +35,7 @@ const FIRST_CONTACT_WAIT: Duration = Duration::from_secs(15);
 /// The limit on the bytes of the updates in one message, which has to fit into a frame of 64 KiB.
 const MESSAGE_BYTES_MAX: usize = 56 * 1024;
 
-/// The stored replicas, by the name of the cursor. A replica that has not changed keeps its allocation.
+/// The stored replicas, by cursor name. An unchanged replica keeps its `Arc`, so `Arc::ptr_eq` finds changes.
 pub type Replicas = BTreeMap<String, Arc<CursorReplica>>;
 
 /// Whether a keeper serves cursors.
@@ -59,7 +63,6 @@ pub struct ExchangeMessage {
     pub receiver_incarnation: u64,
     /// The confirmation: the number of the receiver's last message whose updates the sender has stored.
     pub stored: u64,
-    /// The sender's phase.
     pub phase: Phase,
     /// With these updates the receiver has all that the sender knows.
     pub is_complete: bool,
@@ -251,7 +254,7 @@ impl CursorExchange {
             return now.since(self.started) >= if expects_others { FIRST_CONTACT_WAIT } else { SILENCE_MAX };
         };
         let alive = || self.remotes.values().filter(|remote| remote.is_alive(now));
-        // Keepers that start together may all lack what a slower one knows.
+        // Keepers that are all still `Starting` may lack what a slower keeper knows, so they wait for it.
         let has_current_source = alive().any(|remote| remote.phase != Phase::Starting);
         let waited = now.since(first_heard);
         let has_all_replicas = alive().all(|remote| remote.has_sent_all);
@@ -285,11 +288,10 @@ impl CursorExchange {
     /// handing over, or this peer has no connection at all. The keeper goes on serving, but clients should
     /// prefer another peer.
     pub fn is_alone(&self, has_links: bool, now: Time) -> bool {
-        let is_missed =
-            |remote: &Remote| !has_links || remote.heard.is_some() && remote.phase != Phase::Leaving;
-        now.since(self.started) >= SILENCE_MAX
-            && !self.remotes.values().any(|remote| remote.is_alive(now))
-            && self.remotes.values().any(is_missed)
+        let has_vanished = |remote: &Remote| remote.heard.is_some() && remote.phase != Phase::Leaving;
+        let hears_none = !self.remotes.values().any(|remote| remote.is_alive(now));
+        let misses_one = self.remotes.values().any(|remote| !has_links || has_vanished(remote));
+        now.since(self.started) >= SILENCE_MAX && hears_none && misses_one
     }
 
     /// Whether another keeper has confirmed this cursor or one that replaces it. Also `true` if no other
@@ -430,10 +432,8 @@ impl CursorExchange {
                 && self.first_heard.is_some_and(|first| now.since(first) < SILENCE_MAX)
         };
         let rank = |keeper: &PeerId| {
-            (
-                self.phase_of(keeper, now) == Some(Phase::Serving),
-                sha256(&[keeper.as_bytes(), name.as_bytes()]),
-            )
+            let is_caught_up = self.phase_of(keeper, now) == Some(Phase::Serving);
+            (is_caught_up, sha256(&[keeper.as_bytes(), name.as_bytes()]))
         };
         let server =
             claim.map(|claim| claim.server).filter(|server| can_serve(server) || may_be_linking(server));

@@ -5,10 +5,12 @@
 //! The first track can belong to several filters: peers before 0.5.0 use it for every filter, and two peers
 //! can create one cursor independently. It may then have passed, under one filter, transactions that another
 //! one selects. For example, a subscriber of `orders` passes the refunds that a subscriber of `refunds` has
-//! not got yet. The history records that, and the next subscriber of those transactions gets a gap.
+//! not got yet. The history records that in [`FilterUse::passed`], and the next subscriber of those
+//! transactions gets a gap.
 //!
-//! Events are ordered by *stamps*: Unix times in milliseconds, each of which is higher than all stamps that
-//! the history already has.
+//! A subscription calls [`FilterHistory::adopt`] to get its track, and [`FilterHistory::has_missed`] to learn
+//! whether it begins with such a gap. Changes are ordered by *stamps*: Unix times in milliseconds, each of
+//! which is higher than all stamps that the history already has.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -154,8 +156,9 @@ impl FilterHistory {
         self.uses.values().filter(|filter| !filter.has_own_track)
     }
 
-    /// Whether a subscriber with `selection` may continue the track of this filter. It must not pass what the
-    /// track's filters select and it does not.
+    /// Whether a subscriber with `selection` may continue the track of `filter`. Both must select the same.
+    /// In the first track, `selection` must also cover every other filter of that track, or the subscriber
+    /// would pass transactions that those filters want.
     fn may_continue(&self, filter: &FilterUse, selection: &Selection) -> bool {
         let is_covered = |other: &FilterUse| {
             other.is_complete() && (*selection == other.selection || selection.covers(&other.selection))
@@ -244,10 +247,9 @@ impl FilterHistory {
         passing.any(|passing| selection.labels.keys().any(|label| self.has_passed(passing, selection, label)))
     }
 
-    /// Whether a subscriber with `selection` must get a gap for `label` because of the filter `passing`.
-    /// Three things must hold: `passing` does not select all of `label`, no subscriber has acknowledged that
-    /// gap yet, and a filter of the first track wanted transactions of `label` that `passing` may have
-    /// excluded.
+    /// Whether a subscriber with `selection` must get a gap for `label` (say `refunds`), because the first
+    /// track was read with the filter `passing` (say `orders`). That is so if `passing` excludes some refunds
+    /// that another filter of the first track wanted, unless a subscriber has acknowledged the gap.
     fn has_passed(&self, passing: &FilterUse, selection: &Selection, label: &RegisterLabel) -> bool {
         let covers = |filter: &FilterUse| filter.selection.covers_label(label, &selection.origins);
         let was_wanted = |FilterUse { selection: earlier, .. }: &FilterUse| {
@@ -287,8 +289,8 @@ impl FilterHistory {
         self.forget_excess();
     }
 
-    /// Marks each filter of the first track as having passed transactions, unless it covers all those of
-    /// `other`. A peer that created the cursor again, for example on a new disk, did not know those filters.
+    /// Sets `passed` for each filter of the first track that does not cover all of `other`'s filters of that
+    /// track. A peer that created the cursor again, for example on a new disk, did not know those filters.
     fn mark_passed_unless_aware(&mut self, other: &Self, stamp: u64) {
         for own in self.uses.values_mut().filter(|own| !own.has_own_track) {
             if other.filters_of_first_track().any(|theirs| !own.selection.covers(&theirs.selection)) {

@@ -5,8 +5,8 @@
 //! store a [`CursorReplica`] of every cursor, and merge what the others send. Progress is a set of sequence
 //! numbers that only grows, so a merge can cause a repeated delivery and never a skipped one.
 //!
-//! The cursor service owns the replicas,
-//! passes them to [`CursorExchange`], and sends and receives its messages.
+//! The cursor service owns the replicas, passes them to [`CursorExchange`], and sends and receives its
+//! messages.
 
 mod exchange;
 mod filter_history;

@@ -149,7 +149,7 @@ impl AcknowledgedNumbers {
         }
     }
 
-    /// Replaces the ranges of a stream with those of another set, unless `ranges` is empty.
+    /// Replaces the ranges of a stream, unless `ranges` is empty. `ranges` must be sorted and must not touch.
     pub(super) fn replace(&mut self, stream: Stream, ranges: &[Run]) {
         if ranges.is_empty() {
             return;
@@ -161,9 +161,9 @@ impl AcknowledgedNumbers {
         all.ranges.splice(indexes, ranges.iter().copied());
     }
 
-    /// Removes and returns the streams beyond the number `kept`, the earliest first. Streams of ended
-    /// incarnations go before those of running ones, which may publish more. No more than the excess is
-    /// removed, so that replicas keep the same streams in whatever order they merge.
+    /// Shrinks the set to `kept` streams, and returns the removed ones. The earliest incarnations go first.
+    /// An origin's latest incarnation counts as running and goes last, because it may publish more. No more
+    /// than the excess is removed, so that replicas keep the same streams in whatever order they merge.
     #[must_use]
     pub fn split_off_oldest(&mut self, kept: usize) -> Self {
         let excess = self.stream_count.saturating_sub(kept);
@@ -176,7 +176,7 @@ impl AcknowledgedNumbers {
             let latest = running.entry(counter.origin).or_default();
             *latest = all.incarnations.last().copied().unwrap_or(0).max(*latest);
         }
-        // Whether the stream is running, its incarnation, and the index of its counter.
+        // Each candidate is (is running, incarnation, index of its counter). The lowest tuples are removed.
         let mut candidates: Vec<(bool, u64, usize)> = Vec::new();
         for (index, (counter, all)) in self.counters.iter().enumerate() {
             let latest = running[&counter.origin];
@@ -184,6 +184,7 @@ impl AcknowledgedNumbers {
             candidates.extend(earliest.map(|(incarnation, _)| (incarnation == latest, incarnation, index)));
         }
         candidates.select_nth_unstable(excess - 1);
+        // For each counter, the last incarnation to remove.
         let mut last_removed: Vec<Option<u64>> = vec![None; self.counters.len()];
         for &(_, incarnation, index) in &candidates[..excess] {
             last_removed[index] = last_removed[index].max(Some(incarnation));
@@ -254,8 +255,8 @@ impl AcknowledgedNumbers {
     /// next stored transactions after the position `after` that are not acknowledged here, without leaving
     /// one out.
     ///
-    /// Positions without a stored transaction are included if the next transaction is acknowledged: the peer
-    /// that served the cursor has reported what was missing.
+    /// Say that `after` is 4, and the next transaction is at position 7. If its number is in this set, 5 to 7
+    /// are acknowledged. The empty positions 5 and 6 need no gap: the cursor's server has reported any loss.
     pub fn find_positions(&self, mut after: u64, unacknowledged: &[Numbered]) -> RunSet {
         let mut runs = RunSet::default();
         for numbered in unacknowledged {

@@ -82,7 +82,6 @@ impl PartialOrd for CursorIdentity {
 pub struct Claim {
     /// One more than that of the last claim that the peer knew.
     pub number: u64,
-    /// The peer that serves the cursor.
     pub server: PeerId,
 }
 
@@ -98,7 +97,6 @@ pub struct SharedFilter {
 /// The state of one cursor that is valid at every keeper. It has no positions.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CursorReplica {
-    /// Which cursor of this name it is.
     pub identity: CursorIdentity,
     /// The last claim; `None` if no peer has served the cursor.
     pub claim: Option<Claim>,
@@ -107,7 +105,6 @@ pub struct CursorReplica {
     pub filter: Option<SharedFilter>,
     /// All filters with which it was read. An update has either the whole history or none of it.
     pub history: FilterHistory,
-    /// The parked transactions.
     pub parked: ParkedSet,
     /// The progress in the track [`TrackId::FIRST`].
     pub first: TrackNumbers,
@@ -249,8 +246,9 @@ impl CursorReplica {
     /// registers `shared`. `room` is the number of bytes left in the message, and is reduced by the size of
     /// the update.
     ///
-    /// Parked transactions go first. Their numbers count as acknowledged, so a peer that got only the numbers
-    /// would skip them.
+    /// The update is filled in this order: the head with the filter and the history, the parked transactions,
+    /// and the numbers of each track. A parked transaction counts as acknowledged, so a peer that got its
+    /// number before its entry would skip it.
     pub(super) fn diff_for(
         &self,
         known: Option<&Self>,
@@ -264,10 +262,9 @@ impl CursorReplica {
             known.history != self.history
                 && known.history.limited_to(shared) != self.history.limited_to(shared)
         });
-        let has_new_head = has_new_history
-            || known.is_none_or(|known| {
-                known.claim != self.claim || filter.is_some() && known.filter.as_ref() != filter
-            });
+        let has_new_claim = known.is_none_or(|known| known.claim != self.claim);
+        let has_new_filter = filter.is_some() && known.is_none_or(|known| known.filter.as_ref() != filter);
+        let has_new_head = has_new_history || has_new_claim || has_new_filter;
         let mut update = Self {
             claim: self.claim,
             filter: filter.filter(|_| has_new_head).cloned(),

@@ -97,8 +97,9 @@ impl Selection {
     /// Whether this selection includes all transactions of `label` from `origins`. An empty set stands for
     /// all origins.
     pub(super) fn covers_label(&self, label: &RegisterLabel, origins: &BTreeSet<PeerId>) -> bool {
-        (self.origins.is_empty() || !origins.is_empty() && origins.is_subset(&self.origins))
-            && self.labels.keys().any(|own| own.covers(label))
+        let covers_origins =
+            self.origins.is_empty() || !origins.is_empty() && origins.is_subset(&self.origins);
+        covers_origins && self.labels.keys().any(|own| own.covers(label))
     }
 
     /// Whether some origin is selected by both.

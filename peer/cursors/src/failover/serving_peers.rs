@@ -1,7 +1,8 @@
-//! Parses and validates the setting `failover.peers`, which lists the serving peers.
+//! Parses and validates the setting `failover.peers`, which lists the *serving peers*: the peers between
+//! which an application can fail over.
 //!
 //! The first `KEEPERS_MAX` of them are the keepers. An entry whose name contains `{ordinal}` stands for a
-//! whole pool of numbered peers.
+//! whole pool: `peer-{ordinal}` means `peer-0`, `peer-1` and so on.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
@@ -30,7 +31,7 @@ pub struct ServingPeers {
     network: String,
     /// The name and the address of each entry, sorted by name, so that the order in the file does not matter.
     entries: Vec<(String, String)>,
-    /// The names of all entries, joined by commas, as they appear in a transaction's header.
+    /// The names of all entries, joined by commas, for [`SharedKey::peers`].
     names: Arc<str>,
     keepers: Vec<Keeper>,
     /// The ids of all serving peers. They are computed on first use, because the setting is read often and
@@ -101,8 +102,8 @@ impl ServingPeers {
         Some((&keeper.name, &keeper.address))
     }
 
-    /// The idempotency key with this hash, as it goes into the header of a transaction that is submitted at
-    /// this peer.
+    /// Builds the header field by which a retry at another serving peer is recognised as a duplicate. `hash`
+    /// is that of the application's idempotency key.
     pub fn shared_key(&self, hash: [u8; 16]) -> SharedKey {
         SharedKey { hash, peers: Arc::clone(&self.names), submitted: None }
     }

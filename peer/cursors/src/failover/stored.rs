@@ -33,9 +33,7 @@ impl From<CursorReplica> for CursorChange {
 /// A snapshot of a cursor that has a replica.
 #[derive(Debug, Clone)]
 pub struct ReplicatedCursor {
-    /// The state that is valid at every peer.
     pub replica: Arc<CursorReplica>,
-    /// The acknowledged positions.
     pub positions: TrackPositions,
     /// For each track, the replica has the numbers of all transactions up to this position.
     pub exported_to: BTreeMap<TrackId, u64>,

@@ -3,6 +3,10 @@
 //!
 //! The peer *expects* the transactions that were published within the `Period` of their series. Earlier ones
 //! were not meant for this peer or were in an earlier warning, and later ones may still arrive.
+//!
+//! Each check of the ledger calls `admit_received`, `drop_matched` and `find_absent` in this order, and then
+//! `remove_held` on the result. A partial peer is sent ranges *without numbers* (`is_of_open_register`),
+//! which have only the time of an origin's last removed transaction in one open register.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,7 +38,6 @@ impl ReportedRanges {
         self.received.truncate(RANGES_MAX);
     }
 
-    /// Whether a report waits for the next check.
     pub(super) fn has_received(&self) -> bool {
         !self.received.is_empty()
     }
@@ -90,15 +93,15 @@ impl ReportedRanges {
         highest: Option<&BTreeMap<Stream, DatedNumber>>,
         store: &dyn LedgerStore,
     ) -> BTreeMap<Stream, Vec<Run>> {
-        // The oldest times are read first, so that a transaction that expires meanwhile is among the own
-        // ranges. The open registers' limit rises before all older transactions are removed, so their oldest
-        // transaction replaces it.
+        // `oldest_held` is read before `own`, so that a transaction that expires between the reads is in
+        // `own`. For the open registers (`None`), the oldest transaction counts instead of the retention
+        // limit, because that limit rises before all older transactions are removed.
         let mut oldest_held = store.kept_from();
         oldest_held.insert(None, store.oldest_open().unwrap_or(WallTime::from_unix_ms(u64::MAX)));
         let own = OwnRanges::read(store);
 
-        // The store holds nothing of a range that is older than all its transactions. Of a later range, it
-        // may hold every number up to its highest one.
+        // The number from which the store holds nothing of a range; `None` if that is unknown. It is 0 if the
+        // range is older than all stored transactions, and otherwise follows the highest number that arrived.
         let find_first_unheld = |range: &ExpiredRange| {
             if range.published < *oldest_held.get(&range.stream.private())? {
                 return Some(0);
@@ -188,8 +191,9 @@ impl OwnRanges {
         removed.lacks((from.max(1), to))
     }
 
-    /// Whether this peer may have removed the transaction of a range without numbers. It has not if the
-    /// range's time lies after the own ranges of its register, or at a gap between them.
+    /// Whether this peer may have removed the transaction of a range without numbers. Say that this peer has
+    /// removed 1-5, published until 10:00, and 8-9, until 10:10. A range dated 10:05 falls into the gap
+    /// between them, and one dated 10:20 lies after them. For both, the answer is `false`.
     fn may_cover_time(&self, range: &ExpiredRange) -> bool {
         let reaches = |own: &ExpiredRange| own.published >= range.published;
         let ranges = self.of_series(range.stream.origin, range.stream.series);

@@ -16,7 +16,7 @@ pub enum LedgerInput {
     Observation(Observation),
     /// The result of the last [`LedgerOutput::Read`].
     Read(Result<LedgerData, StoreFault>),
-    /// The answer to a [`LedgerOutput::Ask`], after `keep_shared`.
+    /// The answer to a [`LedgerOutput::Ask`], without the ranges that `keep_shared` drops.
     Report(Vec<ExpiredRange>),
     /// The last [`LedgerOutput::Save`] has failed, as it does on a full disk. The ledger repeats it later.
     SaveFailed,

@@ -1,8 +1,8 @@
 //! Remembers since when this peer expects the transactions of each series of sequence numbers.
 //!
-//! Other peers remember expired transactions for long. This peer must not warn of those from before it
-//! joined, and a restart ends a warning, so the next run must not warn of the same transactions again. The
-//! times are therefore saved for the next run.
+//! The ledger warns the administrator of transactions that expired before they arrived here. Other peers
+//! report expired transactions for a long time. This peer must not warn of those from before it joined, nor
+//! repeat a warning after a restart. So each series has a [`Period`], whose start is saved for the next run.
 
 use std::collections::BTreeMap;
 
@@ -35,7 +35,7 @@ pub(super) type Periods = BTreeMap<Series, Period>;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ExpectedTimes {
-    /// Since then the store has kept the numbers of all transactions that have arrived.
+    /// Since this time, the store has kept the numbers of all transactions that have arrived.
     numbered_unix_ms: u64,
     /// The store's last position whose transaction may be gone without a record of its number.
     last_unnumbered: u64,

@@ -5,6 +5,9 @@
 //! longer waits for it. Say that 1, 2 and 5 have arrived. If 3 and 4 stay absent for `GAP_SAMPLES_MIN`
 //! samples, all numbers up to 5 are settled. The numbers 3 and 4 then count as *missed* if they can be old
 //! enough for retention to have removed them. Otherwise the peer ignores the gap.
+//!
+//! Each check of the ledger calls [`Gaps::add_page`] until the log is read, then [`Gaps::finish_pages`] and
+//! [`Gaps::sample`]. [`Gaps::list_missed`] returns the result.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -33,7 +36,7 @@ pub(super) fn can_show_gaps(series: Series) -> bool {
 /// The numbers that have arrived of one stream.
 #[derive(Debug)]
 struct StreamNumbers {
-    /// The numbers that have arrived, or whose absence retention has not caused.
+    /// The numbers that have arrived, and those of ignored gaps. `CursorState` serves as a set of numbers.
     seen: CursorState,
     /// Each number up to here is in `seen`, or is missed.
     settled: DatedNumber,
@@ -115,7 +118,8 @@ pub(super) struct Gaps {
     position: u64,
     /// The transactions that retention has removed are counted up to this position.
     removals_position: u64,
-    /// An origin that has started after this time is expected from its first number.
+    /// If an origin has started after this time, its open transactions are expected from number 1. Any other
+    /// new stream is followed from the first number that arrives.
     present_since: WallTime,
     streams: BTreeMap<Stream, StreamNumbers>,
     has_sampled: bool,
@@ -132,7 +136,7 @@ impl Gaps {
         now: WallTime,
         store: &dyn LedgerStore,
     ) -> Self {
-        // If `highest` may lack streams, an unknown stream is not necessarily one that this peer has missed.
+        // An empty or full `highest` may lack streams, so only origins that start from `now` on count as new.
         let has_all_streams = (1..STREAMS_MAX).contains(&highest.len());
         let last_presence = last_received.into_iter().chain(find_last_removed(own, position, store)).min();
         let present_since = last_presence.filter(|_| has_all_streams).unwrap_or(now);
@@ -242,8 +246,8 @@ impl Gaps {
     }
 }
 
-/// When the last open transaction of another peer was published that arrived up to `position` and has
-/// expired. After a long absence, this is the only sign of when the peer last received transactions.
+/// The latest publication time among the expired open transactions of other origins, up to `position`. After
+/// a long absence, this is the only sign of when the peer last received transactions.
 fn find_last_removed(own: PeerId, position: u64, store: &dyn LedgerStore) -> Option<WallTime> {
     let ranges = store.removed_ranges();
     let numbered = store.last_unnumbered().saturating_add(1)..=position;

@@ -11,8 +11,9 @@
 //!   of an origin, which leave no gap. They are not signed, so they are only counted for a warning.
 //!
 //! The ledger does no I/O. When [`SequenceLedger::poll_deadline`] is due, the caller passes in an
-//! [`Observation`] of the core, which begins a *check*. After each input, the caller carries out every
-//! [`LedgerOutput`].
+//! [`Observation`] of the core, which begins a *check*. A check asks linked peers for reports (`ask_peers`),
+//! searches the new part of the log for gaps (`follow_log`), compares the reports (`compare_reports`), and
+//! publishes the result (`finish_check`). After each input, the caller carries out every [`LedgerOutput`].
 
 mod comparison;
 mod event;

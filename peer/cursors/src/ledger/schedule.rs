@@ -25,14 +25,15 @@ struct RequestTimes {
 #[derive(Debug, Default)]
 pub(super) struct RequestSchedule {
     links: BTreeMap<LinkId, RequestTimes>,
+    /// This field and the two counts below are from the previous observation, to notice a change.
     lag: Option<LagCause>,
     quarantined_origins: usize,
     retentions: usize,
 }
 
 impl RequestSchedule {
-    /// Returns the peers to ask now. A peer that is catching up asks none, because it may still fetch what
-    /// they have removed from another peer.
+    /// Returns the peers to ask now. A peer that is catching up asks none, because a third peer may still
+    /// supply what they have removed.
     pub(super) fn take_due(&mut self, observation: &Observation, now: Time) -> Vec<LinkedPeer> {
         let lag = observation.sync.lag_cause();
         let has_fetched = match lag {
@@ -68,6 +69,7 @@ impl RequestSchedule {
         due.truncate(REQUESTS_MAX);
         for peer in &due {
             self.links.entry(peer.link).and_modify(|times| {
+                // The pause equals the time since the first request, so the pauses double.
                 times.next = now + now.since(times.first).min(REPEAT_INTERVAL_MAX);
             });
         }
