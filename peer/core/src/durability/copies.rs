@@ -5,6 +5,8 @@
 //! the copies at a destination count, so the other peer must be durable and not draining, and no remembered
 //! peer may outrank it. For example, an office that keeps a register for longer than this till outranks the
 //! till next door. A copy at any other peer with durable storage is only a *second copy*.
+//!
+//! Throughout, the argument `private` names a private register, and `None` stands for all open registers.
 
 use std::time::Duration;
 
@@ -32,14 +34,14 @@ impl<'a> CopyJudge<'a> {
     pub(super) fn new(peer: &PeerId, links: &'a Links, ctx: &Context) -> Self {
         let session = links.active_link_to(peer);
         let apart = session.map_or_default(|session| session.apart);
-        // This runs for every acknowledgement, so the clocks are compared only if a window may depend on
-        // them.
+        // This runs for every acknowledgement, so the linked peers' clocks are consulted only if an age limit
+        // may apply: that of the open registers, or that of a private register.
         let time = if ctx.config.retention.age.is_none() && ctx.registers.is_empty() {
             TimeBounds::new(ctx.now.wall, ctx.now.wall, Duration::ZERO)
         } else {
             links.clocks(ctx.now).refresh_latest(ctx.time_bounds())
         };
-        // A holder that is neither linked nor remembered may have run on this peer's node.
+        // A *node* is a machine. A holder that is neither linked nor remembered may have run on this peer's.
         let may_share_node = match session.map(|session| &session.holder).or_else(|| ctx.holders.get(peer)) {
             Some(known) => ctx.holders.shares_node(known),
             None => true,
@@ -48,8 +50,7 @@ impl<'a> CopyJudge<'a> {
         Self { holder: Holder { peer: *peer, apart, is_lost_with_node }, session, time }
     }
 
-    /// The value of a copy in the `private` register, or in an open register if that is `None`. `published`
-    /// is the publication time, if the transaction waits in the outbox.
+    /// The value of one copy. `published` is the publication time, if the transaction waits in the outbox.
     pub(super) fn judge(
         &self,
         private: Option<RegisterId>,
@@ -61,14 +62,11 @@ impl<'a> CopyJudge<'a> {
     }
 }
 
-/// Whether it is worth asking a linked peer about the `private` register, or about the open registers if that
-/// is `None`, because its copies are at least second copies.
+/// Whether a linked peer's copies are at least second copies, so that it is worth asking what it holds.
 pub(super) fn is_worth_asking(session: &Session, private: Option<RegisterId>, ctx: &Context) -> bool {
     judge_linked(session, private, ctx).is_second_copy()
 }
 
-/// Whether a linked peer is a destination of the `private` register, or of the open registers if that is
-/// `None`.
 pub(super) fn is_destination(session: &Session, private: Option<RegisterId>, ctx: &Context) -> bool {
     judge_linked(session, private, ctx) == CopyValue::Counts
 }
@@ -85,8 +83,8 @@ pub(super) fn keeps_shorter(session: &Session, id: RegisterId, ctx: &Context) ->
 /// peer prefers no holder to another.
 pub(super) fn list_best_holders(private: Option<RegisterId>, ctx: &Context) -> Vec<(PeerId, &KnownHolder)> {
     let best = rank_candidates(private, ctx).map(|(_, _, rank)| rank).max();
-    let all = rank_candidates(private, ctx).filter(|(_, _, rank)| Some(*rank) == best);
-    all.map(|(peer, holder, _)| (peer, holder)).collect()
+    let best_holders = rank_candidates(private, ctx).filter(|(_, _, rank)| Some(*rank) == best);
+    best_holders.map(|(peer, holder, _)| (peer, holder)).collect()
 }
 
 /// The remembered peers that can be expected to confirm the transactions of a register, each with its rank.

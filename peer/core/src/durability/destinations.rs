@@ -1,6 +1,9 @@
 //! Follows the transactions that another peer has copied, but that have not reached a destination. For
 //! example, the till next door has a sale, but the office does not yet. Such transactions stay in the outbox,
 //! so retention does not delete them.
+//!
+//! `find_linked` checks whether a destination is linked, and the other functions explain the wait to the
+//! user. The argument `private` names a private register, and `None` stands for all open registers.
 
 use std::time::Duration;
 
@@ -18,9 +21,11 @@ use crate::view::DeliveryWait;
 /// Most peers that a message names.
 const NAMED_MAX: usize = 3;
 
-/// Tells the outbox which registers with second copies have a linked destination. The outbox asks about such
-/// transactions only while a destination is linked. If a register waits for a peer with a longer retention,
-/// asks for a link to such a peer, because a large network may have none by itself.
+/// Tells the outbox which of the waiting registers have a linked destination, because the outbox asks about
+/// their transactions only then.
+///
+/// If a register waits for a peer with a longer retention, also requests a link to that peer. In a large
+/// network, the two peers might otherwise never link.
 pub(super) fn find_linked(outbox: &mut Outbox, links: &Links, ctx: &mut Context) {
     let (linked, unlinked): (Vec<_>, Vec<_>) = outbox
         .list_copied()
@@ -82,19 +87,20 @@ pub(super) fn describe_wait(private: Option<RegisterId>, ctx: &Context) -> Strin
     }
 }
 
-/// The URIs of the peers that a register waits for, those that this peer dials first.
+/// The URIs of the peers that a register waits for: the best holders, if they are safer than this peer in
+/// some way. The peers that this peer has dialled outside its LAN (`is_uplink`) come first.
 fn list_awaited(private: Option<RegisterId>, ctx: &Context) -> impl Iterator<Item = &str> {
     let mut best = list_best_holders(private, ctx);
     best.retain(|(_, holder)| {
-        ctx.holders.rank(holder, private).keeps_longer
-            || ctx.holders.dials_out() && holder.distance == Distance::Outside
-            || ctx.holders.is_on_other_node(holder)
+        let keeps_longer = ctx.holders.rank(holder, private).keeps_longer;
+        let is_beyond_line = ctx.holders.dials_out() && holder.distance == Distance::Outside;
+        keeps_longer || is_beyond_line || ctx.holders.is_on_other_node(holder)
     });
     best.sort_by_key(|(_, holder)| !holder.is_uplink);
     best.into_iter().map(|(_, holder)| holder.uri.as_str())
 }
 
-/// Whether this peer dials out of its LAN, and now has links only within that LAN.
+/// Whether this peer can leave its LAN only by dialling out, and now has links only within that LAN.
 pub(crate) fn is_confined_to_lan(links: &Links, ctx: &Context) -> bool {
     ctx.holders.dials_out()
         && links.linked() > 0

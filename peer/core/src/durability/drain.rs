@@ -1,10 +1,9 @@
 //! The state of a drain: the *unproven* transactions, which no staying peer is known to hold. A peer *stays*
-//! unless the drain lists it as leaving too. `hand_over.rs` runs the drain, and passes on only the copies at
-//! peers that are meant to keep them.
+//! unless the drain lists it as leaving too. `hand_over.rs` runs the drain, and this file only records its
+//! progress. The caller reports only the copies at destinations.
 //!
-//! Works on ids, peers and times, not links. The first complete reconciliation round with a staying peer
-//! after the drain began shows which ids that peer lacks; these are then queried by id. A transaction that
-//! arrives later came from a peer that holds it.
+//! The first complete reconciliation round with a staying peer after the drain began shows which ids that
+//! peer lacks; these are then queried by id. A transaction that arrives later came from a peer that holds it.
 
 use std::collections::BTreeSet;
 

@@ -46,7 +46,8 @@ impl FirstPushes {
         loaded.sort_by_key(|(_, (envelope, _))| envelope.header().number());
         let mut registers = BTreeSet::new();
         loaded.retain(|(candidate, (envelope, _))| {
-            registers.insert(envelope.header().register_id()) || *candidate == Candidate::Awaited
+            let is_first_of_register = registers.insert(envelope.header().register_id());
+            is_first_of_register || *candidate == Candidate::Awaited
         });
         loaded.into_iter().map(|(_, transaction)| transaction).collect()
     }

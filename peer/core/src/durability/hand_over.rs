@@ -36,7 +36,7 @@ pub(crate) struct HandOver {
     pub(crate) kind: RegisterKind,
     /// A reconciliation round with this peer is due.
     pub(crate) wants_round: bool,
-    /// Ids to ask the peer about.
+    /// The peer is asked whether it holds these transactions.
     pub(crate) questions: Vec<TxId>,
 }
 
@@ -137,6 +137,7 @@ pub(super) fn view(drain: &Drain, outbox: u64, links: &Links, ctx: &Context) -> 
 fn obstacle(drain: &Drain, links: &Links, ctx: &Context) -> String {
     let staying = || links.active().filter(|session| drain.is_staying(&session.peer.id));
     let mut registers = drain.private.iter().flat_map(|private| &private.registers);
+    // The first private register that no linked peer can take over.
     let stranded = registers.find(|id| !staying().any(|session| can_take_over(session, **id, drain, ctx)));
     let reason = if drain.is_done() {
         "the other peers are being told that this peer is leaving"
@@ -153,6 +154,7 @@ fn obstacle(drain: &Drain, links: &Links, ctx: &Context) -> String {
         }
         "no staying peer that is linked holds all open registers of this one: see their registers.hold"
     } else if let Some((id, register)) = stranded.and_then(|id| Some((*id, ctx.registers.get(id)?))) {
+        // Such a member stores the register, but is draining too, or a safer member is known.
         let is_passed_over =
             |session| is_worth_asking(session, Some(id), ctx) && !is_destination(session, Some(id), ctx);
         if staying().any(is_passed_over) {

@@ -2,9 +2,9 @@
 //! those for which an API caller waits until there are enough holders. `Durability` sends the queries that
 //! `due` returns, and answers the callers.
 //!
-//! Works on ids, peers and times, not links. A peer counts once it has acknowledged a push that had the whole
-//! body, has reported that it holds the transaction, or was found to hold it by a complete reconciliation
-//! round. A *wait* is the request of one caller, and is identified by its *token*.
+//! A peer counts once it has acknowledged a push that had the whole body, has reported that it holds the
+//! transaction, or was found to hold it by a complete reconciliation round. A *wait* is the request of one
+//! caller, and is identified by its *token*.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -51,7 +51,8 @@ pub(crate) struct Holder {
     pub(crate) peer: PeerId,
     /// The kinds of failure domain, such as the site, in which the holder differs from this peer.
     pub(crate) apart: FailureDomains,
-    /// The holder runs on this peer's node, although other peers do not.
+    /// The holder may run on this peer's machine (*node*), although peers on other machines exist. Its copy
+    /// alone then satisfies no caller.
     pub(crate) is_lost_with_node: bool,
 }
 
@@ -87,6 +88,7 @@ struct Entry {
     outside: FailureDomains,
     /// One of `peers` would not be lost with this peer's node. Until then, none of them counts.
     survives_node: bool,
+    /// When tracking began. Only a round that began later proves anything about the transaction.
     since: Time,
     /// The tokens of the callers that wait for this transaction.
     waits: Vec<u64>,
@@ -134,12 +136,12 @@ impl Entry {
     }
 }
 
-/// Holder counts of all tracked transactions, and the callers that wait for them.
 #[derive(Debug, Default)]
 pub(crate) struct Holders {
     known: SequentialMap<TxId, Entry>,
     /// The keys of `known`, in the order in which they are evicted.
     order: VecDeque<TxId>,
+    /// By token.
     waits: BTreeMap<u64, Wait>,
     /// The timeout and token of each wait, earliest first.
     deadlines: BTreeSet<(Time, u64)>,
@@ -164,9 +166,9 @@ impl Holders {
         self.expected.push(ExpectedWait { id, wanted: wanted.min(HOLDERS_MAX) as usize, is_pushed_whole });
     }
 
-    /// Skips the first query for the expected waits that are `is_pushed_whole`, if there are at least
-    /// `count_min`: the acknowledgements of their pushes confirm the holders. Returns whether the queries
-    /// were skipped.
+    /// Saves queries during a burst. If at least `count_min` expected waits are `is_pushed_whole`, skips the
+    /// first query for each of them, because the acknowledgements of their pushes confirm the holders.
+    /// Returns whether the queries were skipped.
     pub(crate) fn rely_on_acknowledgements(
         &mut self,
         count_min: usize,
@@ -233,10 +235,10 @@ impl Holders {
         wait: Duration,
         now: Time,
     ) -> Option<HoldersAnswer> {
-        let full = self.waits.len() >= WAITS_MAX;
+        let is_full = self.waits.len() >= WAITS_MAX;
         let untracked = Entry::default();
         let known = self.known.get(&id).unwrap_or(&untracked);
-        if known.missing(wanted) == 0 || wait.is_zero() || full {
+        if known.missing(wanted) == 0 || wait.is_zero() || is_full {
             return Some((token, known.count(wanted)));
         }
         let until = now + wait.min(WAIT_MAX);
@@ -292,7 +294,6 @@ impl Holders {
         self.overload.refuses(waits, queue.delay, round_trip, now).then_some(waits)
     }
 
-    /// Ends a wait and returns its answer.
     fn end(&mut self, token: u64) -> Option<HoldersAnswer> {
         let Wait { id, until, wanted, .. } = self.waits.remove(&token)?;
         self.deadlines.remove(&(until, token));
@@ -390,9 +391,9 @@ impl Holders {
 
     /// When the next query or timeout is due.
     pub(crate) fn next(&self) -> Option<Time> {
-        let end = self.deadlines.first();
-        let ask = self.query_schedule.first();
-        end.map(|(at, _)| *at).into_iter().chain(ask.map(|(at, _)| *at)).min()
+        let timeout_at = self.deadlines.first().map(|(at, _)| *at);
+        let query_at = self.query_schedule.first().map(|(at, _)| *at);
+        timeout_at.into_iter().chain(query_at).min()
     }
 }
 

@@ -14,6 +14,8 @@
 //! - `retention` removes old transactions. `trimming` removes those of private registers earlier, if another
 //!   member keeps them.
 //!
+//! An argument `private` names a private register, and `None` stands for all open registers.
+//!
 //! When this peer is removed as a writer of a private register, its transactions after the last valid one
 //! become *void*: the store hides them and returns them to the outbox.
 
@@ -93,7 +95,7 @@ pub(crate) enum DurabilityOperation {
 }
 
 /// The publication time before which, by this peer's own date, a transaction is too old to be sent as it is.
-/// `private` is its register, or `None` for an open one. Returns `None` if this peer is not a member.
+/// Returns `None` if this peer is not a member of the register.
 fn own_cutoff(private: Option<RegisterId>, ctx: &Context) -> Option<WallTime> {
     let is_member =
         private.is_none_or(|id| ctx.registers.get(&id).is_some_and(|register| register.is_member));
@@ -160,29 +162,30 @@ impl Durability {
             .filter(|_| submit.holders_wanted > 0)
     }
 
-    /// Handles a new link. If it is the first to a holder or to a destination of a register, the earliest
-    /// transaction of that register in the outbox is pushed at once. A subscriber that gets a new transaction
-    /// first would not know that it has to wait for earlier ones. The transactions that callers wait for are
-    /// pushed too, because they may have been lost with the last link.
+    /// Handles a new link, and loads the transactions to push on it first.
+    ///
+    /// If no other link leads to a holder of a register, or none to a destination, the register's earliest
+    /// transaction in the outbox is pushed. A subscriber that gets a new transaction first would not know
+    /// that it has to wait for earlier ones. The transactions that callers wait for are pushed too, because
+    /// they may have been lost with the last link.
     pub(crate) fn link_ready(&mut self, link: LinkId, links: &Links, ctx: &mut Context) {
         destinations::find_linked(&mut self.outbox, links, ctx);
         self.wake_for_outbox(ctx);
         if let Some(session) = links.get(link) {
             self.trimming.link_ready(session, ctx);
         }
+        // Nothing is pushed of a register for which this returns `None`.
         let floors = |private| {
-            let is_first = |has_role: fn(&Session, Option<RegisterId>, &Context) -> bool| {
+            let is_only_link_that = |has_role: fn(&Session, Option<RegisterId>, &Context) -> bool| {
                 let peers = links.active().filter(|session| has_role(session, private, ctx));
                 peers.map(|session| session.link).eq([link])
             };
-            own_cutoff(private, ctx).filter(|_| is_first(is_worth_asking) || is_first(is_destination))
+            own_cutoff(private, ctx)
+                .filter(|_| is_only_link_that(is_worth_asking) || is_only_link_that(is_destination))
         };
-        for (id, candidate) in self
-            .outbox
-            .first_to_push(self.holders.newest_awaited().take(AWAITED_PUSHED_MAX), floors)
-            .into_iter()
-            .take(IDS_PER_FRAME_MAX)
-        {
+        let awaited = self.holders.newest_awaited().take(AWAITED_PUSHED_MAX);
+        let candidates = self.outbox.first_to_push(awaited, floors);
+        for (id, candidate) in candidates.into_iter().take(IDS_PER_FRAME_MAX) {
             self.first_pushes.begin_load();
             self.load(id, DurabilityOperation::FirstPush(candidate), ctx);
         }
@@ -197,8 +200,8 @@ impl Durability {
         ctx.wake_at(Timer::Outbox, self.outbox.next());
     }
 
-    /// Records that `peer` holds these transactions, for the waiting callers, the outbox and the drain. An
-    /// `Interim` copy is only a second copy, so the drain ignores it.
+    /// Records that `peer` holds these transactions, for the waiting callers, the outbox and the drain. The
+    /// drain ignores a copy at a peer that is no destination (`CopyValue::Interim`).
     pub(crate) fn confirmed(&mut self, peer: &PeerId, ids: &[TxId], links: &Links, ctx: &mut Context) {
         if ids.is_empty() {
             return;
@@ -245,7 +248,7 @@ impl Durability {
     pub(crate) fn covered(&mut self, coverage: &Coverage<'_>, links: &Links, ctx: &mut Context) {
         let Coverage { peer, began, missing_remotely, scope, registers, .. } = *coverage;
         let judge = CopyJudge::new(&peer, links, ctx);
-        // What the other peer's copies are worth in each register of the round; `None`: the open registers.
+        // What the other peer's copies are worth in each register of the round.
         let compared: Vec<Option<RegisterId>> =
             if scope == Scope::Private { registers.iter().copied().map(Some).collect() } else { vec![None] };
         let values: BTreeMap<Option<RegisterId>, CopyValue> =
@@ -253,8 +256,9 @@ impl Durability {
         if !values.values().any(|value| value.is_second_copy()) {
             return;
         }
-        let is_counted = |private| values.get(&private) == Some(&CopyValue::Counts);
-        let counted: Vec<RegisterId> = registers.iter().copied().filter(|id| is_counted(Some(*id))).collect();
+        let is_destination_of = |private| values.get(&private) == Some(&CopyValue::Counts);
+        let counted: Vec<RegisterId> =
+            registers.iter().copied().filter(|id| is_destination_of(Some(*id))).collect();
         // Whether the round shows a copy of a transaction; `None` if the round was about other registers.
         let proves = |Publication { private, published }: Publication, ctx: &Context| {
             let is_compared = published >= coverage.compared_from(private, ctx)?;
@@ -274,7 +278,8 @@ impl Durability {
             ctx.copy_checks.note_round(began, &counted, &missing_remotely);
         }
         if let Some(drain) = &mut self.drain {
-            // Transactions accepted here for which the round proves nothing may exist nowhere else.
+            // The round has skipped the outbox transactions that were too old when it began. They may exist
+            // nowhere else, so the drain treats them as missing.
             let outbox = &self.outbox;
             let unproven = outbox.publications().filter(|(id, publication)| {
                 proves(*publication, ctx)
@@ -287,7 +292,7 @@ impl Durability {
                 if registers.iter().all(|id| ctx.registers.may_disclose(Some(*id), &peer)) {
                     drain.covered_private(&peer, began, &counted, &missing_remotely);
                 }
-            } else if is_counted(None) && session.is_none_or(|session| holds_all_open(session, ctx)) {
+            } else if is_destination_of(None) && session.is_none_or(|session| holds_all_open(session, ctx)) {
                 drain.covered(&peer, began, &missing_remotely);
             }
             ctx.wake_at(Timer::Drain, ctx.now.time);
@@ -295,9 +300,11 @@ impl Durability {
         self.note_floor(&peer, scope, coverage.floor, links, ctx);
     }
 
-    /// Completes a round's result for a drain or `register leave`, which must also know about the old
-    /// transactions that `retention.privateAge` keeps out of rounds. Returns those of the private `registers`
-    /// for which the result is complete, and the transactions that the other peer is not known to hold.
+    /// Completes a round's result for a drain or `register leave`. A round leaves out the transactions that
+    /// are older than `retention.privateAge`, so `Trimming` asks about those separately.
+    ///
+    /// Returns those of the private `registers` for which the result is now complete, and all transactions
+    /// that the other peer is not known to hold.
     fn add_old_transactions(
         &mut self,
         coverage: &Coverage<'_>,
@@ -310,10 +317,11 @@ impl Durability {
         registers.retain(|&id| {
             let Some(before) = coverage.left_out_before(id, ctx) else { return true };
             let is_wanted = is_draining || ctx.copy_checks.is_unsettled(&id);
-            let taker = session.filter(|session| is_wanted && !keeps_shorter(session, id, ctx));
-            let old = taker.and_then(|session| self.trimming.find_missing(id, session.link, before, ctx));
-            missing_remotely.extend(old.iter().flatten());
-            old.is_some()
+            let successor = session.filter(|session| is_wanted && !keeps_shorter(session, id, ctx));
+            let old_missing =
+                successor.and_then(|session| self.trimming.find_missing(id, session.link, before, ctx));
+            missing_remotely.extend(old_missing.iter().flatten());
+            old_missing.is_some()
         });
         (registers, missing_remotely)
     }
@@ -370,8 +378,8 @@ impl Durability {
         if links.active_link_to(peer).is_some_and(|session| !session.capabilities.keeps) {
             return;
         }
-        // By the wall clock, a corrected date may be too old already. No copy would count, and the
-        // transaction would be republished over and over.
+        // This peer's wall clock is far ahead, so it dates transactions by the linked peers' time. By the
+        // wall clock, even a new date may be too old, and the transaction would be republished over and over.
         if ctx.clock.is_date_corrected() {
             return;
         }
@@ -523,7 +531,6 @@ impl Durability {
         self.compare_soon(ctx);
     }
 
-    /// Requests a round, unless the outbox is empty.
     fn compare_soon(&mut self, ctx: &mut Context) {
         if self.outbox.len() > 0 {
             ctx.signal(Signal::Compare);

@@ -5,13 +5,13 @@
 //! *copied*, and stays here. Users see only the sole transactions under the name "outbox". The store does not
 //! know the difference, so all transactions are sole again after a restart.
 //!
-//! Works on ids and times, not links. The store persists the full list, and the oldest entries are *tracked*
-//! here in memory. A peer confirms a transaction by acknowledging it or by reporting that it holds it, or
-//! when a reconciliation round has shown that. A peer that is asked about an id and does not report it
-//! *denies* it.
+//! The store persists the full list, and the oldest entries are *tracked* here in memory. A peer confirms a
+//! transaction by acknowledging it or by reporting that it holds it, or when a reconciliation round has shown
+//! that. A peer that is asked about an id and does not report it *denies* it.
 //!
 //! A transaction is *returned* if the store has set it aside and put it back in the outbox, because this peer
-//! was removed as a writer of its private register.
+//! was removed as a writer of its private register. `Durability` then calls `stop_confirming`, `list_again`
+//! once the removal is saved, and `listed` with the store's new list.
 
 mod entry;
 mod queues;
@@ -69,7 +69,6 @@ enum StopStage {
     Listing,
 }
 
-/// The tracked part of the outbox, and the size of the rest.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
     tracked: BTreeMap<TxId, OutboxEntry>,
@@ -160,7 +159,6 @@ impl Outbox {
         copied.chain(self.sole.iter())
     }
 
-    /// The tracked transactions of a private register.
     pub(crate) fn ids_in(&self, register: RegisterId) -> Vec<TxId> {
         let private = Some(register);
         self.copied.of(private).chain(self.sole.of(private)).map(|(_, key)| key.id).collect()
@@ -209,8 +207,8 @@ impl Outbox {
     }
 
     /// Handles the removal of this peer as a writer of a register. No transaction of the register is
-    /// confirmed until the store has listed which ones return to the outbox. Removals that the store has not
-    /// seen yet are undone, because they may be among those.
+    /// confirmed until the store has listed which ones return to the outbox. The entries of `delivered` may
+    /// return too, so they are put back into the outbox for now.
     pub(crate) fn stop_confirming(&mut self, register: RegisterId) {
         self.stopped.insert(register, StopStage::Saving);
         self.forget_copies(register);
@@ -273,6 +271,7 @@ impl Outbox {
         self.stopped.retain(|_, stage| *stage != StopStage::Listing);
         for item in oldest {
             self.track(item, now);
+            // Only a list that was requested after the register's change says which transactions returned.
             let is_settled =
                 self.is_relisting && item.private.is_none_or(|id| !self.stopped.contains_key(&id));
             if let Some(tracked) = self.tracked.get_mut(&item.key.id).filter(|_| is_settled) {
@@ -298,9 +297,10 @@ impl Outbox {
     }
 
     /// Records that another peer reports holding a transaction. A destination's copy (`Counts`) removes the
-    /// entry, and an `Interim` copy makes it copied. An `Expiring` copy is too old to spread, and counts only
-    /// while the transaction is being republished, which gives all peers time to get it. Otherwise retention
-    /// would delete the transaction at once.
+    /// entry, and another peer's copy (`Interim`) makes it copied.
+    ///
+    /// An `Expiring` copy is too old to spread, and retention would delete the transaction as soon as it left
+    /// the outbox. Such a copy counts only while the transaction is getting a new date.
     pub(crate) fn confirmed(&mut self, id: &TxId, copy: CopyValue) {
         let Some(tracked) = self.tracked.get(id).filter(|tracked| !tracked.is_returned) else { return };
         match copy {
@@ -343,12 +343,13 @@ impl Outbox {
         if self.sole.count(private) + self.copied.count(private) == 0 {
             return;
         }
-        let kept: BTreeSet<&TxId> = missing_remotely.iter().collect();
-        let copied = self.copied.of(private).take_while(|(at, _)| copy == CopyValue::Counts && *at < began);
+        let missing: BTreeSet<&TxId> = missing_remotely.iter().collect();
+        let is_destination = copy == CopyValue::Counts;
+        let copied = self.copied.of(private).take_while(|(at, _)| is_destination && *at < began);
         let sole = self.sole.of(private).take_while(|(at, _)| *at < began);
         let old =
             copied.chain(sole).map(|(_, key)| key.id).filter(|id| !self.is_republished_after(id, began));
-        let is_held = |id: &TxId| !kept.contains(id) && self.publication(id).is_some_and(&is_proven);
+        let is_held = |id: &TxId| !missing.contains(id) && self.publication(id).is_some_and(&is_proven);
         let held: Vec<TxId> = old.filter(is_held).collect();
         for id in held {
             self.confirmed(&id, copy);
@@ -467,8 +468,8 @@ impl Outbox {
         }
         let needs_new_date = |tracked: &OutboxEntry| {
             let can_be_sent = !tracked.is_copied || self.with_destination.contains(&tracked.private);
-            let is_due = |is_above: bool| !is_above && can_be_sent || tracked.may_republishing_help(now);
-            tracked.is_above(&floors).is_some_and(is_due)
+            let Some(is_above_floor) = tracked.is_above(&floors) else { return false };
+            (!is_above_floor && can_be_sent) || tracked.may_republishing_help(now)
         };
         let all =
             self.copied.iter().chain(self.sole.iter()).flat_map(|(_, queue)| queue).map(|(_, key)| key.id);
@@ -558,8 +559,8 @@ impl Outbox {
                 private,
             }
         };
-        // Users see entries of the same moment in the order of their ids. So all entries of the last moment
-        // within the limit are candidates.
+        // The queues order entries of the same time by publication, but the view orders them by id. So take
+        // `limit` entries of each queue, and also the further ones that have the same time as the last.
         let candidates = self.sole.iter().flat_map(|(_, keys)| {
             let latest = keys.iter().nth(limit).or(keys.last()).map(|(at, _)| *at);
             keys.iter().take_while(move |(at, _)| Some(*at) <= latest)

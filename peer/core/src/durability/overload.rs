@@ -43,16 +43,26 @@ pub(crate) struct SubmissionQueue {
     pub(crate) delay: Duration,
 }
 
-/// The recent confirmations, and whether they show an overload.
+/// A period in which signs of overload have kept occurring. A *sign* is a slow confirmation or a refusal.
+#[derive(Debug, Clone, Copy)]
+struct Signs {
+    first: Time,
+    last: Time,
+}
+
+impl Signs {
+    fn have_persisted(self) -> bool {
+        self.last >= self.first + OVERLOAD_BEGINS_AFTER
+    }
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Overload {
     /// When the last waits ended with enough holders, oldest first; at most `WAITS_MAX`.
     confirmed: VecDeque<Time>,
     /// How long the latest of those waits took.
     last_took: Duration,
-    /// The times of the first and the last sign of overload in the current period of such signs. A sign is a
-    /// slow confirmation or a refusal.
-    signs: Option<(Time, Time)>,
+    signs: Option<Signs>,
 }
 
 impl Overload {
@@ -71,19 +81,17 @@ impl Overload {
         if waits < WAITS_MIN {
             // The queue has drained before an overload began, so the next slow confirmation starts a new
             // count.
-            self.signs.take_if(|(first, last)| *last < *first + OVERLOAD_BEGINS_AFTER);
+            self.signs.take_if(|signs| !signs.have_persisted());
             return false;
         }
         if self.confirmed.back().is_none_or(|last| now >= *last + ABSENT_AFTER) {
             return false;
         }
-        self.signs.take_if(|(_, last)| now >= *last + OVERLOAD_ENDS_AFTER);
+        self.signs.take_if(|signs| now >= signs.last + OVERLOAD_ENDS_AFTER);
         if delay + self.last_took > SLOW_CONFIRMATION_MIN + 2 * round_trip {
             self.note_sign(now);
         }
-        let has_begun = self
-            .signs
-            .is_some_and(|(first, last)| last >= first + OVERLOAD_BEGINS_AFTER || waits >= LONG_QUEUE_WAITS);
+        let has_begun = self.signs.is_some_and(|signs| signs.have_persisted() || waits >= LONG_QUEUE_WAITS);
         let is_full = has_begun && waits >= self.count_confirmed_within(QUEUE_TIME + 2 * round_trip, now);
         if is_full {
             self.note_sign(now);
@@ -92,7 +100,7 @@ impl Overload {
     }
 
     fn note_sign(&mut self, now: Time) {
-        self.signs = Some((self.signs.map_or(now, |(first, _)| first), now));
+        self.signs = Some(Signs { first: self.signs.map_or(now, |signs| signs.first), last: now });
     }
 
     fn count_confirmed_within(&self, time: Duration, now: Time) -> usize {

@@ -1,6 +1,9 @@
 //! Asks linked peers whether they hold transactions, if no acknowledgement has said so: those that callers
-//! wait for, and those in the outbox. If a transaction already has a second copy, only destinations are asked
-//! about it. The answers arrive in `Durability::receive_holds`.
+//! wait for, and those in the outbox. Once a peer that is no destination has confirmed an outbox transaction,
+//! only destinations are asked about it. The answers arrive in `Durability::receive_holds`.
+//!
+//! A peer that is asked about a transaction and does not report it *denies* it. The outbox counts denials to
+//! find undeliverable transactions.
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,6 +27,15 @@ use crate::types::{LinkId, PeerId, TxId};
 /// If at least this many small transactions are accepted together, and at least as many as there are linked
 /// peers, each link is asked only about the last one pushed to it. Guess: with fewer, nothing is saved.
 const LARGE_GROUP_MIN: usize = 8;
+
+/// A linked peer that may be asked about one transaction.
+struct PeerToAsk {
+    link: LinkId,
+    /// This peer has pushed the transaction on the link.
+    was_sent: bool,
+    /// The kinds of failure domain in which the remote peer differs from this peer.
+    apart: FailureDomains,
+}
 
 /// The transactions that are in flight on slow links, each with its link.
 fn list_queued(links: &Links) -> BTreeSet<(LinkId, TxId)> {
@@ -61,24 +73,32 @@ impl Durability {
                 Some(StoredAs::Absent) | None => continue,
             };
             let can_be_asked = |session: &&Session| {
+                let is_still_in_flight = || is_repeat && queued.contains(&(session.link, id));
                 is_worth_asking(session, private, ctx)
                     && !self.holders.is_held_by(&id, &session.peer.id)
-                    && !(is_repeat && queued.contains(&(session.link, id)))
+                    && !is_still_in_flight()
             };
             let candidates = links.active().filter(can_be_asked);
-            let mut candidates: Vec<(bool, LinkId, FailureDomains)> =
-                candidates.map(|session| (session.was_sent(&id), session.link, session.apart)).collect();
+            let mut candidates: Vec<PeerToAsk> = candidates
+                .map(|session| PeerToAsk {
+                    link: session.link,
+                    was_sent: session.was_sent(&id),
+                    apart: session.apart,
+                })
+                .collect();
             candidates.shuffle(&mut ctx.rng);
             // Prefer peers that this peer pushed it to: they have it first. Among those, prefer peers that
             // are asked about other transactions anyway.
-            candidates
-                .sort_by_key(|&(was_sent, link, _)| (!was_sent, was_sent && !questions.contains_key(&link)));
+            candidates.sort_by_key(|&PeerToAsk { link, was_sent, .. }| {
+                (!was_sent, was_sent && !questions.contains_key(&link))
+            });
             // Ask one peer more than needed, in case one lacks the transaction. For the same reason, ask two
             // peers outside each failure domain where a caller wants a copy.
-            let outside = self.holders.awaited_outside(&id).iter().flat_map(|domain| {
-                candidates.iter().filter(move |(.., apart)| apart.contains(domain)).take(2)
-            });
-            for &(_, link, _) in candidates.iter().take(missing + 1).chain(outside) {
+            let outside =
+                self.holders.awaited_outside(&id).iter().flat_map(|domain| {
+                    candidates.iter().filter(move |peer| peer.apart.contains(domain)).take(2)
+                });
+            for &PeerToAsk { link, .. } in candidates.iter().take(missing + 1).chain(outside) {
                 let ids = questions.entry(link).or_default();
                 if ids.len() < IDS_PER_FRAME_MAX && ids.last() != Some(&id) {
                     ids.push(id);
@@ -129,8 +149,8 @@ impl Durability {
                 let asked = questions.entry(session.peer.id).or_default();
                 // Ask about few ids if the last answer denied all of them. A peer with a full disk denies
                 // everything for hours, and the connection may be metered.
-                // `is_worth_packing` is true for a distant or congested connection that is not fast.
-                let is_in_vain = self.outbox.was_all_denied && session.line.is_worth_packing();
+                let are_bytes_costly = session.line.is_worth_packing();
+                let is_in_vain = self.outbox.was_all_denied && are_bytes_costly;
                 let ids_max =
                     session.line.list_ids(if is_in_vain { LIST_IDS_MIN } else { IDS_PER_FRAME_MAX });
                 asked.extend(ids.iter().take(ids_max - asked.len()));
@@ -148,6 +168,7 @@ impl Durability {
             // as denials.
             self.outbox.asked(BTreeMap::new(), ctx.now.time);
         } else if !questions.is_empty() || due.iter().any(|(private, _)| private.is_some()) {
+            // A private register may have no linked member to ask. The attempt still starts the pause.
             self.outbox.asked(questions, ctx.now.time);
         } else if !due.is_empty() {
             // The timer is set when the next link is established.

@@ -2,6 +2,9 @@
 //!
 //! Other peers refuse a transaction if it was published before their floor, or if they do not trust its
 //! certificate. Republishing cures both.
+//!
+//! `republish` starts a batch. Each of its transactions then passes through `loaded`, `signed_again`,
+//! `written_again` and `renewed`, as the driver answers.
 
 use std::sync::Arc;
 

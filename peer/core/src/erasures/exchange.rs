@@ -5,8 +5,9 @@
 //! checksum for each part. Where B's checksums differ, B replies with its marks. A then sends the erasures
 //! that B lacks, and requests those that it lacks itself.
 //!
-//! These three exchanges of messages are stateless and limited in size. A peer that has accepted a new
-//! erasure sends its checksums again, so a large difference is resolved over several passes.
+//! The steps are `send_summaries`, `answer_summaries` and `answer_list`. Each is stateless and limited in
+//! size. A peer that has accepted a new erasure sends its checksums again, so a large difference is resolved
+//! over several such exchanges.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -44,7 +45,6 @@ pub(super) fn may_exchange(link: LinkId, register: RegisterId, links: &Links, ct
     links.get(link).is_some_and(|session| session.may_know(Some(register), ctx))
 }
 
-/// The links to the members of a register.
 pub(super) fn member_links(register: RegisterId, links: &Links, ctx: &Context) -> Vec<LinkId> {
     let members = ctx.registers.get(&register).into_iter().flat_map(|register| register.members.iter());
     let linked = members.filter_map(|peer| links.active_link_to(peer)).map(|session| session.link);
@@ -121,7 +121,7 @@ pub(super) fn answer_summaries(
 fn list_differing(theirs: &ErasureSummary, ctx: &mut Context) -> Option<ErasureMessage> {
     let known = ctx.erasures.get(&theirs.register);
     let differing = find_differing(&sum_marks(known, theirs.sums.len()), &theirs.sums);
-    // The parts are ranges of a mark's first byte.
+    // The parts are ranges of a mark's first byte: the part 0x40..=0x7f has the marks 0x4000… to 0x7fff….
     let mut lowest = u64::from(*differing.first()?.start()) << 56;
     let mut highest = u64::from(*differing.last()?.end()) << 56 | u64::MAX >> 8;
     let all: Vec<u64> = known
@@ -129,7 +129,8 @@ fn list_differing(theirs: &ErasureSummary, ctx: &mut Context) -> Option<ErasureM
         .flat_map(|erasures| erasures.by_mark.range(lowest..=highest))
         .map(|(mark, _)| *mark)
         .collect();
-    let start = ctx.rng.random_range(0..all.len().div_ceil(MARKS_PER_FRAME_MAX).max(1)) * MARKS_PER_FRAME_MAX;
+    let stretches = all.len().div_ceil(MARKS_PER_FRAME_MAX).max(1);
+    let start = ctx.rng.random_range(0..stretches) * MARKS_PER_FRAME_MAX;
     let end = all.len().min(start + MARKS_PER_FRAME_MAX);
     if start > 0 {
         lowest = all[start];
@@ -205,10 +206,12 @@ pub(super) fn send_erasures(
     }
 }
 
-/// The erased transactions whose headers a member cannot store, given that it lacks the erasures `lacked`. A
-/// member refuses an erasure that it gets from the signer itself once the signer is no longer an owner. So if
-/// this peer is a former owner, the result lists the transactions that its own refused erasures name, unless
-/// another erasure names them too.
+/// The erased transactions whose headers the remote peer cannot store, given the erasures that it has
+/// `lacked`.
+///
+/// Suppose that this peer signed an erasure and then lost the role of owner. The remote peer refuses that
+/// erasure from this peer, and so also refuses the transactions that it names, which have no body. A
+/// transaction that another erasure names too is not affected.
 fn find_refused_headers(
     register: RegisterId,
     known: &RegisterErasures,

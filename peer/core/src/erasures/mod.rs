@@ -21,7 +21,7 @@ use crate::context::{Context, Operations, Signal};
 use crate::data::erasure::{ErasureMessage, SignedErasure};
 use crate::data::register::{RegisterId, SignerCheck};
 use crate::event::{Distrust, Event, EvidenceKind, Output, StoreFault, Verdict, Verifiable};
-use crate::links::Links;
+use crate::links::{Links, Session};
 use crate::types::{LinkId, OpId, PeerId};
 use crate::view::Size;
 
@@ -59,7 +59,6 @@ impl ErasureSource {
     }
 }
 
-/// The purpose of a pending request to verify or to store an erasure.
 #[derive(Debug)]
 pub(crate) enum ErasureOperation {
     Verify(Arc<SignedErasure>, ErasureSource),
@@ -124,11 +123,12 @@ impl Erasures {
             ErasureMessage::Records(records) => {
                 for signed in records {
                     let register = signed.erasure.register;
-                    if exchange::may_exchange(link, register, links, ctx)
+                    let is_shared = exchange::may_exchange(link, register, links, ctx);
+                    let has_room =
+                        |session: &Session| self.operations.len() < session.share_of(PENDING_MAX, ctx);
+                    if is_shared
                         && !ctx.erasures.has(&register, signed.mark())
-                        && links
-                            .get(link)
-                            .is_some_and(|session| self.operations.len() < session.share_of(PENDING_MAX, ctx))
+                        && links.get(link).is_some_and(has_room)
                     {
                         self.verify(signed, ErasureSource::Peer(from), ctx);
                     }
@@ -193,7 +193,8 @@ impl Erasures {
         if !is_known {
             if let Err(reason) = ctx.erasures.check_domain_room(&signed, &ctx.registers) {
                 self.refuse(&signed, source, reason, ctx);
-                return (!matches!(source, ErasureSource::Caller(_))).then_some(signed.erasure.register);
+                let is_applied_elsewhere = !matches!(source, ErasureSource::Caller(_));
+                return is_applied_elsewhere.then_some(signed.erasure.register);
             }
             ctx.erasures.insert(signed.clone());
             ctx.signal(Signal::Erased(signed.clone()));

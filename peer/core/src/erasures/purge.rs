@@ -1,4 +1,4 @@
-//! Schedules the store's purges. Owns `Timer::Purge`.
+//! Schedules the store's purges, which remove the bytes of erased bodies from the disk. Owns `Timer::Purge`.
 //!
 //! After a purge, this peer confirms the erasures to the other members of the private register. This file
 //! also saves and forwards the confirmations of those members.
@@ -110,7 +110,8 @@ impl Purges {
             return;
         };
         for (peer, stated) in entries.into_iter().filter(|(peer, _)| members.binary_search(peer).is_ok()) {
-            if ctx.erasures.get(&register).and_then(|known| known.confirmations.get(&peer)) >= Some(&stated) {
+            let stored = ctx.erasures.get(&register).and_then(|known| known.confirmations.get(&peer));
+            if stored.is_some_and(|stored| *stored >= stated) {
                 continue;
             }
             if peer != ctx.me {
@@ -119,12 +120,8 @@ impl Purges {
                 // Another member knows a newer confirmation from this peer than this peer does. So this peer
                 // runs on an older copy of its disk, which may have the bodies again. Override that
                 // confirmation with the local one, under a higher version.
-                self.replace(
-                    register,
-                    peer,
-                    Confirmation { version, ..own_confirmation(register, ctx) },
-                    ctx,
-                );
+                let overriding = Confirmation { version, ..own_confirmation(register, ctx) };
+                self.replace(register, peer, overriding, ctx);
             }
         }
     }

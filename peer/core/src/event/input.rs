@@ -1,4 +1,7 @@
 //! Inputs of the core: external events, and the results of effects. The driver passes each to `Peer::handle`.
+//!
+//! A field `op` repeats the operation id of the effect that the input answers. A field `token` is chosen by
+//! the caller, and comes back in the core's reply.
 
 use core::net::SocketAddr;
 use std::collections::{BTreeMap, BTreeSet};
@@ -61,7 +64,6 @@ pub enum Input {
     Ping {
         /// Comes back in [`Output::PingReply`].
         token: u64,
-        /// The peer to be measured.
         peer: PeerId,
     },
     /// The trust configuration has changed. Transactions that were quarantined because their signer was not
@@ -136,7 +138,6 @@ pub enum Input {
         /// Comes back in [`Output::DeclareReply`].
         token: u64,
         register: RegisterId,
-        /// What the administrator asks for.
         change: ParticipationChange,
     },
     /// This peer is about to leave a private register, or no longer is. Meanwhile it answers no round of
@@ -152,8 +153,8 @@ pub enum Input {
     /// This peer has a new certificate: its record is signed again, so that other peers learn of it, and
     /// failed dials are repeated.
     CertificateChanged,
-    /// When this peer's certificate became valid. No transaction gets an earlier date than this by a
-    /// correction of the clock.
+    /// When this peer's certificate became valid. If the peer corrects a wall clock that is ahead, it still
+    /// dates no transaction before this time.
     CertificateStart(WallTime),
     /// Send these transactions to other peers now. Ids that are not in the outbox are skipped.
     RetryOutbox { ids: Vec<TxId> },
@@ -163,36 +164,19 @@ pub enum Input {
     /// other peers.
     Damaged { ids: Vec<TxId> },
     /// Answer to [`Output::Sign`] and [`Output::SignAgain`].
-    Signed {
-        /// The effect's token.
-        op: OpId,
-        /// The signed envelope, or why there is none.
-        result: Result<Arc<Envelope>, String>,
-    },
+    Signed { op: OpId, result: Result<Arc<Envelope>, String> },
     /// Answer to [`Output::SignRecord`].
-    RecordSigned {
-        /// The effect's token.
-        op: OpId,
-        /// The signed record, or why there is none.
-        result: Result<Arc<SignedRecord>, String>,
-    },
+    RecordSigned { op: OpId, result: Result<Arc<SignedRecord>, String> },
     /// Answer to [`Output::LookupIdempotencyKey`].
     IdempotencyKeyLookedUp {
-        /// The effect's token.
         op: OpId,
         /// The transaction accepted earlier under the key, if any, or the store's error.
         result: Result<Option<TxId>, StoreFault>,
     },
     /// Answer to [`Output::Verify`].
-    Verified {
-        /// The effect's token.
-        op: OpId,
-        /// The result of the verification.
-        verdict: Verdict,
-    },
+    Verified { op: OpId, verdict: Verdict },
     /// Answer to [`Output::Persist`] and the other writes to the store.
     Persisted {
-        /// The effect's token.
         op: OpId,
         /// `Ok` once the write is durable; otherwise why nothing was stored.
         result: Result<(), StoreFault>,
@@ -204,43 +188,33 @@ pub enum Input {
         body_bytes: u64,
     },
     /// Answer to [`Output::Load`].
-    Loaded {
-        /// The effect's token.
-        op: OpId,
-        /// What was found, if anything.
-        found: Option<Loaded>,
-    },
+    Loaded { op: OpId, found: Option<Loaded> },
     /// Answer to [`Output::Lookup`]: which of the ids are held, in the order asked.
     LookedUp {
-        /// The effect's token.
         op: OpId,
         /// One for each id.
         held: Vec<StoredAs>,
     },
     /// Answer to [`Output::SummarizeRanges`]: one view per query; empty if the store failed.
     RangesSummarized {
-        /// The effect's token.
         op: OpId,
         /// In the order of the queries.
         views: Vec<RangeView>,
     },
     /// Answer to [`Output::Expire`] or [`Output::Trim`]: the progress of retention.
     Expired {
-        /// The effect's token.
         op: OpId,
         /// The durably completed step; `None` if the store failed.
         result: Option<RetentionStep>,
     },
     /// Answer to [`Output::ReadLastNumbers`].
     LastNumbersRead {
-        /// The effect's token.
         op: OpId,
         /// The number of each origin's last transaction. `None`: the store cannot be read.
         numbers: Option<Vec<(PeerId, TransactionNumber)>>,
     },
     /// Answer to [`Output::ListOutbox`].
     OutboxListed {
-        /// The effect's token.
         op: OpId,
         /// `None` if the store failed.
         list: Option<OutboxList>,
@@ -248,34 +222,19 @@ pub enum Input {
     /// A link is up: the TLS handshake is done and the remote certificate is verified. `Hello` follows on it.
     LinkUp(LinkUp),
     /// A link is gone, for whatever reason; nothing more comes from it.
-    LinkDown {
-        link: LinkId,
-        /// Human-readable reason.
-        reason: String,
-    },
+    LinkDown { link: LinkId, reason: String },
     /// Answer to [`Output::Dial`], [`Output::DialThrough`], [`Output::DialLocal`] and [`Output::Punch`] if
     /// the dial failed.
-    DialFailed {
-        /// The effect's token.
-        op: OpId,
-        error: DialError,
-    },
+    DialFailed { op: OpId, error: DialError },
     /// A frame has arrived.
     Frame {
-        /// The link on which it arrived.
         link: LinkId,
-        /// The decoded frame.
         frame: Frame,
         /// Its length on the wire.
         bytes: u32,
     },
     /// Data arrived that is not a valid frame; the link is still up.
-    BadFrame {
-        /// The link on which the data arrived.
-        link: LinkId,
-        /// What is wrong with it.
-        error: String,
-    },
+    BadFrame { link: LinkId, error: String },
     /// The address list that this peer publishes has changed.
     Addresses {
         /// Best first.
@@ -351,8 +310,7 @@ impl Input {
     }
 }
 
-/// What is in the outbox. A transaction stays there until it is known to be delivered to a holder that is
-/// meant to keep it (see `HolderRank`).
+/// What is in the outbox. A transaction stays there until a destination has confirmed it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct OutboxList {
     /// The oldest entries.

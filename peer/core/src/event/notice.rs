@@ -129,9 +129,7 @@ pub enum Event {
     },
     /// An origin has published two transactions under one number; both are held.
     Equivocation {
-        /// The origin of both transactions.
         origin: PeerId,
-        /// The origin's incarnation.
         incarnation: u64,
         /// The sequence number used twice.
         sequence: u64,
@@ -197,7 +195,6 @@ pub enum Event {
     ParticipationChanged {
         /// Its full name.
         register: String,
-        /// How this peer takes part now.
         participation: Participation,
     },
     /// This peer has accepted an erasure.
@@ -214,15 +211,12 @@ pub enum Event {
         /// The register's full name.
         register: String,
         from: PeerId,
-        /// Human-readable reason.
         reason: String,
     },
     /// Evidence was recorded about a peer.
     Evidence {
-        /// The peer that the evidence concerns.
         peer: PeerId,
         kind: EvidenceKind,
-        /// Human-readable detail.
         detail: String,
     },
 }

@@ -1,5 +1,8 @@
 //! Outputs of the core: what the driver must do, and why the core wants to be woken. The driver takes them
 //! from `Peer::poll_output`.
+//!
+//! The driver answers an output that has a field `op` with an `Input` that repeats it; the comment on `op`
+//! names that input. *Not answered* means that the core expects no such input.
 
 use core::net::SocketAddr;
 use std::collections::BTreeSet;
@@ -26,12 +29,7 @@ use crate::types::{Address, LinkId, OpId, PeerId, TxId, WallTime};
 #[derive(Debug, Clone)]
 pub enum Output {
     /// Put a frame on a link's queue.
-    Send {
-        link: LinkId,
-        class: SendPriority,
-        /// The frame, which the driver encodes.
-        frame: Frame,
-    },
+    Send { link: LinkId, class: SendPriority, frame: Frame },
     /// Start or stop packing (compressing) the transactions of a link, which saves bytes and costs processor
     /// time; not answered.
     SetPacking { link: LinkId, is_on: bool },
@@ -214,7 +212,6 @@ pub enum Output {
     SaveErasure {
         /// Answered by `Persisted`.
         op: OpId,
-        /// The verified erasure.
         erasure: Arc<SignedErasure>,
     },
     /// Physically remove from the disk all bodies that the saved erasures name.
@@ -402,8 +399,7 @@ pub enum SubmitRefused {
         "this peer knows no private register '{register}', and the submission must stay private: write the full name, <trust domain>/<name>, add the peer to the register, or wait until it has reached a member"
     )]
     NotPrivate { register: String },
-    /// The register is neither private nor listed, see
-    /// `registers.onlyListed`.
+    /// The register is neither private nor listed, and the setting `registers.onlyListed` is on.
     #[error(
         "this peer knows no private register '{register}', and accepts only listed open ones (registers.onlyListed): correct the name, or list it in registers.open"
     )]

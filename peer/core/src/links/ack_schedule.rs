@@ -44,8 +44,8 @@ impl AckSchedule {
         ctx.wake_at(Timer::Acks, self.next());
     }
 
-    /// Marks a frame, and moves the link's entry forward if the new deadline is earlier. Returns the frames
-    /// to send now.
+    /// Marks a frame for acknowledgement, and reschedules the link if the new deadline is earlier. Returns
+    /// the frames to send now.
     fn mark(&mut self, session: &mut Session, sequence: u64, now: Time, timing: AckTiming) -> Vec<Frame> {
         let due = session.acks.mark(sequence, now, timing);
         let frames = session.take_due_acks(now);

@@ -51,7 +51,6 @@ pub(crate) struct QueuedPage {
     pub(crate) later: u64,
 }
 
-/// The backlog of one link.
 #[derive(Debug, Default)]
 pub(crate) struct BacklogQueue {
     /// The pages of open and of private registers. The two kinds take turns.
@@ -109,8 +108,8 @@ impl BacklogQueue {
         self.deferred.len()
     }
 
-    /// The bytes that other registers may push on a full line, so that they do not queue behind the burst
-    /// that has filled it.
+    /// The extra bytes that may be pushed on a full line. If a burst in one register has filled the line, a
+    /// transaction of another register can thus still go out at once.
     pub(super) fn reserve_bytes(&self) -> u32 {
         let registers = if self.deferred.is_empty() { 0 } else { self.deferred_registers.len() };
         RESERVE_BYTES * registers.min(RESERVES_MAX) as u32

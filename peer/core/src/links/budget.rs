@@ -2,6 +2,8 @@
 //! while the unacknowledged bytes fit the link's window. `bulk_scheduler.rs` applies a second window to all
 //! links together. Pings sent beside the data (*probes*) measure the queueing delay and resize both windows.
 //!
+//! An item passes through `push`, `next` (its load begins), `loaded`, `sent` and `acknowledged`.
+//!
 //! A link's window never falls below what `LineEstimate` needs to keep the line busy. On a slow line, that is
 //! the limit that applies.
 //!
@@ -28,9 +30,9 @@ const WINDOW: BulkWindow = BulkWindow::new(WINDOW_BYTES_MIN, WINDOW_BYTES_MIN, W
 /// The minimum window for chunks and live items until the line is measured: as many chunks as may follow a
 /// header without a request.
 const FIRST_CHUNKS_BYTES: u32 = CHUNKS_PUSHED_MAX * CHUNK_BYTES;
-/// For this long after this peer has offered chunks on a link, the window for chunks and live items is at
-/// least `SWARM_WINDOW_BYTES`. The receiver limits its requests by a window of its own (`swarm.rs`), and a
-/// second window that starts small would slow down the first round trips. Guess.
+/// After this peer has offered chunks on a link, the window for chunks and live items is at least
+/// `SWARM_WINDOW_BYTES` for this long. The receiver already limits how many chunks it requests, and a second
+/// window that starts small would slow down the first round trips. Guess.
 const SWARM_TIME: Duration = Duration::from_secs(2);
 const SWARM_WINDOW_BYTES: u32 = 32 * CHUNK_BYTES;
 /// Bounds on unacknowledged bulk frames on one link. The maximum is less than the remote peer admits
@@ -123,10 +125,8 @@ struct Probe {
     total_bytes: u32,
 }
 
-/// The bulk queue of one link.
 #[derive(Debug, Default)]
 pub(crate) struct Bulk {
-    /// The live items, which are sent first.
     live: VecDeque<Item>,
     /// The other items that the remote peer has requested.
     queue: VecDeque<Item>,
@@ -190,6 +190,7 @@ impl Bulk {
         self.backlog.count_deferred() + usize::from(self.count_deferred_under_way())
     }
 
+    /// `deferred_under_way` is an estimate, so it is capped at the number of items that are under way.
     fn count_deferred_under_way(&self) -> u16 {
         self.deferred_under_way.min(self.loading + self.frames)
     }
@@ -317,9 +318,9 @@ impl Bulk {
         // Limit the number of frames too, to what the line carries in a round trip plus some headroom. Probes
         // do not show a queue for the remote peer's processor or disk, and such a queue would also delay new
         // transactions.
-        let needed = (line.bytes_per_round_trip(line.round_trip() / 4 + QUEUE_DELAY_TARGET) + stall_bytes)
-            / self.envelope_bytes();
-        self.under_way() < window && frames < needed.clamp(FRAMES_MIN, FRAMES_MAX)
+        let headroom = line.round_trip() / 4 + QUEUE_DELAY_TARGET;
+        let frames_needed = (line.bytes_per_round_trip(headroom) + stall_bytes) / self.envelope_bytes();
+        self.under_way() < window && frames < frames_needed.clamp(FRAMES_MIN, FRAMES_MAX)
     }
 
     fn envelope_bytes(&self) -> u32 {
@@ -402,11 +403,12 @@ impl Bulk {
         now: Time,
     ) -> bool {
         let is_due = self.probed.is_none_or(|at| now.since(at) >= PROBE_INTERVAL_MIN);
+        let has_total_room = total_bytes < total_window.bytes / 2;
         // Until the window's fast initial growth has ended (`settled`), a probe waits for the pending loads.
         // It then follows a full window of data, which lets the window grow the most.
-        let is_early = !self.window.settled && self.loading > 0 && total_bytes < total_window.bytes / 2;
-        let is_lightly_loaded = self.under_way() < PROBE_BYTES_MIN.min(self.window.bytes / 2)
-            && total_bytes < total_window.bytes / 2;
+        let is_early = !self.window.settled && self.loading > 0 && has_total_room;
+        let is_lightly_loaded =
+            self.under_way() < PROBE_BYTES_MIN.min(self.window.bytes / 2) && has_total_room;
         if !is_due || is_early || is_lightly_loaded {
             return false;
         }

@@ -82,13 +82,7 @@ impl BulkScheduler {
 
     /// The next item to load and its link, round-robin over the links, while the total window has room.
     pub(super) fn next_bulk(&mut self, sessions: &mut Sessions, now: Time) -> Option<(LinkId, Item)> {
-        // If one link alone is sending, only its own window limits it.
-        while self.under_way < u64::from(self.window.bytes)
-            || self.turns.len() == 1
-                && sessions
-                    .get(&self.turns[0])
-                    .is_some_and(|only| u64::from(only.bulk.counted) == self.under_way)
-        {
+        while self.under_way < u64::from(self.window.bytes) || self.has_single_sender(sessions) {
             let link = self.turns.pop_front()?;
             let Some(session) = sessions.get_mut(&link) else { continue };
             if let Some(item) = session.bulk.next(Lane::Normal, &session.line, now) {
@@ -99,6 +93,12 @@ impl BulkScheduler {
             session.bulk.is_enqueued = false;
         }
         None
+    }
+
+    /// Whether one link alone is sending. Only its own window then limits it.
+    fn has_single_sender(&self, sessions: &Sessions) -> bool {
+        self.turns.len() == 1
+            && sessions.get(&self.turns[0]).is_some_and(|only| u64::from(only.bulk.counted) == self.under_way)
     }
 
     /// Starts a probe on this link if one is due. Returns whether to send its ping.

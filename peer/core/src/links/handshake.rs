@@ -211,11 +211,13 @@ pub(crate) fn close_all(links: &mut Links, ctx: &mut Context) {
 /// tell it so. The transport closes the links of domains that are no longer trusted.
 pub(crate) fn close_reshared(links: &mut Links, ctx: &mut Context) {
     for link in links.ids() {
+        // A restricted link shares no open registers, so equal values mean that the sharing has changed.
         if let Some(session) = links.get(link)
             && session.phase != LinkPhase::Closing
-            && ctx.config.sharing.get(&session.peer.uri) == Some(session.is_restricted)
+            && let Some(shares_open_now) = ctx.config.sharing.get(&session.peer.uri)
+            && shares_open_now == session.is_restricted
         {
-            // After this reason, the remote peer soon dials again.
+            // `Shutdown` makes the remote peer dial again soon.
             links.close(link, GoodbyeReason::Shutdown, "the sharing of open registers has changed", ctx);
         }
     }

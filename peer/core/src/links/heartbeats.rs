@@ -65,6 +65,7 @@ impl Heartbeats {
         let mut wake_by = |at: Time| next = Some(next.map_or(at, |next| next.min(at)));
         let mut pings = Vec::new();
         let mut dead = Vec::new();
+        // Links that this peer has retired with a goodbye, and that the remote peer has not closed in time.
         let mut lingered = Vec::new();
         let mut without_hello = Vec::new();
         for session in links.iter_mut() {
@@ -117,6 +118,7 @@ impl Heartbeats {
         without_hello
     }
 
+    /// Raises an alarm if any link's pong is overdue. Each silence raises only one.
     fn report_missing_pongs(&mut self, links: &mut Links, now: Time, interval: Duration) {
         let mut is_missing = false;
         for session in
@@ -150,8 +152,8 @@ impl Heartbeats {
         let process = (session.peer.id, session.incarnation);
         self.quiet_limits.end_link(process, quiet, session.liveness.idle(now), now, interval);
         if quiet.is_watch_link() {
-            // A firewall or a rebooted machine resets a connection only when it is used, so no pong becomes
-            // overdue.
+            // A firewall or a rebooted machine answers a ping by resetting the connection. No pong is then
+            // overdue, so the end of the link must raise the alarm.
             if session.phase == LinkPhase::Ready {
                 self.raise_alarm(links, now, interval);
             }

@@ -16,8 +16,8 @@ use crate::message::{HUBS_MAX, Hubs, Message, PingNotice};
 use crate::retention::Distance;
 use crate::types::{LinkId, PeerId};
 
-/// Whether this peer is assumed to have a thin line. A network of several sites has its own rules for saving
-/// traffic.
+/// Whether this peer is assumed to have a thin line. Never true in a network of several sites, which has its
+/// own rules for saving traffic.
 pub(crate) fn has_thin_line(ctx: &Context) -> bool {
     ctx.holders.dials_out() && !ctx.sites.is_split()
 }
@@ -28,6 +28,7 @@ pub(crate) fn list_hub_links<'a>(
     links: &'a Links,
     ctx: &Context,
 ) -> impl Iterator<Item = &'a Session> + use<'a> {
+    // A hub is named by a prefix of its id. The active links are sorted by id, so a binary search finds it.
     let active = links.active_links();
     ctx.hubs.prefixes().filter_map(move |prefix| {
         let (_, link) = active.get(active.partition_point(|(peer, _)| peer.prefix() < prefix))?;

@@ -1,10 +1,11 @@
 //! `LineEstimate`: how fast the line under one link carries this peer's frames, and how much of them is
 //! queued.
 //!
-//! Three sizes follow from the estimate (docs/internals/flow-control.md): the window, the *group* of stored
-//! transactions that are sent together, and the number of ids in one message. The estimate also decides
-//! whether the transport *packs* (compresses) frames. A line is *near* or *distant* by its round trip, and
-//! *loaded* while enough bytes are in flight for a ping to measure it.
+//! `note_sent` and `note_delivered` measure the rate, and `note_pong` measures the queue. Three sizes follow
+//! from the estimate (docs/internals/flow-control.md): the window, the *group* of stored transactions that
+//! are sent together, and the number of ids in one message. The estimate also decides whether the transport
+//! *packs* (compresses) frames. A line is *near* or *distant* by its round trip, and *loaded* while enough
+//! bytes are in flight for a ping to measure it.
 //!
 //! Bytes are counted before the transport packs them, so the rate is higher for data that compresses well.
 
@@ -118,8 +119,8 @@ impl LineEstimate {
         self.ack_expected_at = now;
 
         let bytes = self.delivered_bytes - newest.delivered_bytes;
-        let elapsed =
-            now.since(newest.at).max(if bytes < BURST_BYTES { GROUP_TIME } else { Duration::from_millis(1) });
+        let elapsed_min = if bytes < BURST_BYTES { GROUP_TIME } else { Duration::from_millis(1) };
+        let elapsed = now.since(newest.at).max(elapsed_min);
         let sample = bytes.saturating_mul(1_000_000) / (elapsed + newest.stalled).as_micros() as u64;
         let was_queued = elapsed > self.round_trip() + LONG_QUEUE;
         // The many acknowledgements that end a stall count as one sample.
@@ -127,6 +128,7 @@ impl LineEstimate {
         if sample >= self.rate {
             self.rate = sample;
         } else if may_lower && (was_queued || has_more) {
+            // A queue is strong evidence, so its sample has the weight 1/2 instead of 1/8.
             self.rate =
                 if was_queued { u64::midpoint(self.rate, sample) } else { (7 * self.rate + sample) / 8 };
             self.lowered_at = now;
@@ -140,7 +142,10 @@ impl LineEstimate {
         // The minimum delays expire only while little is in flight. Otherwise they would grow by this peer's
         // own queue, again and again during a long transfer.
         let may_expire = self.in_flight_bytes <= 2 * WINDOW_BYTES_MIN;
-        let queued = now.since(sent).saturating_sub(self.idle_rtt.measured(now.since(sent), may_expire, now));
+        let rtt = now.since(sent);
+        // `measured` records a sample and returns the recent minimum. Any delay beyond that was spent in
+        // queues.
+        let queued = rtt.saturating_sub(self.idle_rtt.measured(rtt, may_expire, now));
         let outward = clock
             .map(|clock| Duration::from_millis(clock.as_unix_ms()).saturating_sub(sent.since(Time::ZERO)));
         let queued_outward = outward.map_or(queued, |outward| {
@@ -230,9 +235,10 @@ impl LineEstimate {
     /// The period in which the sender keeps its pace if no acknowledgement arrives. `None` where the burst
     /// would be harmless.
     fn bridged_stall(&self) -> Option<Range<Time>> {
-        // A stall lasts one round trip, so on a shorter line less than one group's time is lost. A line that
-        // was never congested (`!is_measured`) has shown no full buffer. With such a long round trip,
-        // `is_worth_packing` only tests that the line is not fast.
+        // Only a line with a long round trip, a known limit and a low rate needs this. A stall lasts one
+        // round trip, so a short one holds back less than one group. A line that was never congested
+        // (`!is_measured`) has shown no full buffer. On such a distant line, `is_worth_packing` means "not
+        // fast".
         let rtt =
             self.idle_rtt().filter(|rtt| *rtt > GROUP_TIME && self.is_measured && self.is_worth_packing())?;
         // An acknowledgement is not overdue before the line has had the time to carry a group.
@@ -256,12 +262,8 @@ impl LineEstimate {
     }
 
     fn is_fast(&self) -> bool {
-        self.rate
-            >= if self.is_distant() {
-                FAST_RATE_DISTANT
-            } else {
-                FAST_RATE_NEAR / (1 + self.other_loaded_links)
-            }
+        let near_rate = FAST_RATE_NEAR / (1 + self.other_loaded_links);
+        self.rate >= if self.is_distant() { FAST_RATE_DISTANT } else { near_rate }
     }
 
     fn is_loaded(&self) -> bool {

@@ -5,6 +5,10 @@
 //! Each peer asks one linked peer, its *watcher*, to watch it. Only that *watch link* keeps the usual
 //! heartbeat. A peer that misses a pong raises an *alarm*, which pings carry over all links of the network:
 //! every peer then checks all its links, as if none had been quiet.
+//!
+//! A link between two clients of one hub is a *spare*, and is pinged even less often. Some firewalls *cut*
+//! connections that are idle for long, so `QuietLimits` has links to such peers pinged more often. `interval`
+//! is the usual heartbeat interval throughout.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,8 +23,8 @@ const QUIET_INTERVALS: u32 = 9;
 /// the 50 s of haproxy's packaged configuration, and the 60 s of nginx, of AWS's load balancers and of the
 /// transport's HTTP/2 pings.
 const QUIET_MAX: Duration = Duration::from_secs(45);
-/// How long a new link is not quiet: if a link is cut within this time, the peer moves to another kind of
-/// transport.
+/// How long a new link is not quiet. If a link is cut within this time, the peer moves to another kind of
+/// transport, so it must notice the cut soon.
 const NEW_LINK_PERIOD: Duration = Duration::from_secs(10);
 /// Heartbeat intervals for which no link is quiet after an alarm, and no further alarm is relayed. Frequent
 /// alarms, true or false, thus cost little more than the usual heartbeats. Guess: twice the time until a
@@ -43,7 +47,7 @@ pub(crate) struct QuietLink {
     notified_is_watcher: bool,
     /// The remote peer has chosen this peer as its watcher.
     is_watched: bool,
-    /// Both peers are linked to the same hub. The link is then only a spare, and is pinged every `QUIET_MAX`.
+    /// The link is a spare, and is pinged every `QUIET_MAX`.
     pub(super) shares_hub: bool,
     /// An earlier link to the remote peer was cut in the long silence of a spare link.
     was_cut_as_spare: bool,
@@ -85,8 +89,7 @@ fn quiet_pause(interval: Duration) -> Duration {
 }
 
 impl QuietLink {
-    /// The silence after which the link is pinged. `last_received` is the last sign of life, and `interval`
-    /// the usual heartbeat interval.
+    /// The silence after which the link is pinged. `last_received` is the last sign of life.
     pub(super) fn pause(&self, last_received: Time, interval: Duration) -> Duration {
         let is_quiet = last_received >= self.quiet_from && !self.is_watch_link() && self.probed.is_none();
         let pause = if !is_quiet {
@@ -173,7 +176,8 @@ impl QuietLink {
     }
 
     /// When the unanswered ping raises an alarm; `None` if no ping is unanswered, or this silence has raised
-    /// an alarm already. `timeout` is how long a pong may take.
+    /// an alarm already. The pong gets `timeout`, but at least a fifth of an interval, and the whole silence
+    /// must have lasted an interval.
     pub(super) fn alarm_at(
         &self,
         last_received: Time,

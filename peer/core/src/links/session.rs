@@ -1,6 +1,8 @@
-//! `Session`: the state of one link: what the remote peer's hello has announced, sequence numbers, and the
-//! parts in `session/`, which track acknowledgements in both directions, liveness, transactions and private
-//! registers. `Links` holds all sessions and sends their frames.
+//! `Session`: the state of one link. `Links` holds all sessions and sends their frames.
+//!
+//! This file numbers outgoing frames (`stamp`), says what the remote peer may be sent, and connects the parts
+//! in `session/`. Those track acknowledgements in both directions, liveness, transactions and private
+//! registers. A sent frame is *watched* while this peer waits for its acknowledgement.
 //!
 //! Most frames are acknowledged on arrival, a transaction only when it is durable here.
 
@@ -60,7 +62,6 @@ use crate::view::{LinkView, Size};
 /// All sessions, in the order of their ids. Hashed, because one is looked up for every frame.
 pub(super) type Sessions = IndexMap<LinkId, Box<Session>, RandomState>;
 
-/// The lifecycle phase of a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum LinkPhase {
     /// Waiting for the remote peer's hello.
@@ -187,7 +188,6 @@ impl Session {
         }
     }
 
-    /// Whether the link is a shortcut (see `network/path.rs`).
     pub(crate) fn is_shortcut(&self) -> bool {
         self.path != LinkPath::Direct
     }
@@ -197,7 +197,8 @@ impl Session {
         !self.is_shortcut() && self.transport != TransportKind::Relayed
     }
 
-    /// Orders links by quality. Of two links to the same process, the one with the lower rank stays.
+    /// Orders links by quality. Of two links to the same process, the one with the lower rank stays. A
+    /// relayed link is worst; then the path decides, and then the transport.
     pub(super) fn rank(&self) -> (bool, LinkPath, TransportKind) {
         (self.transport == TransportKind::Relayed, self.path, self.transport)
     }
@@ -207,7 +208,7 @@ impl Session {
         self.ends.filter(|_| self.path != LinkPath::Local).map(|ends| ends.remote)
     }
 
-    /// Whether this is a watch link (see `quiet.rs`).
+    /// Whether one of the two peers watches the other for failure, so that the link is never quiet.
     pub(crate) fn is_watch_link(&self) -> bool {
         self.liveness.quiet.as_ref().is_some_and(QuietLink::is_watch_link)
     }
@@ -224,8 +225,8 @@ impl Session {
         ]
     }
 
-    /// How long the remote peer has not been heard, without the time for which a quiet link has put off its
-    /// ping.
+    /// How long the remote peer has not been heard. A quiet link is silent on purpose until it is pinged, so
+    /// at most one heartbeat `interval` of that time counts.
     pub(crate) fn silence(&self, now: Time, interval: Duration) -> Duration {
         now.since(self.liveness.last_received.time)
             .saturating_sub(self.liveness.idle(now).saturating_sub(interval))
@@ -334,7 +335,8 @@ impl Session {
     /// Whether frames of this peer are waiting for the line, as far as that can be told.
     pub(crate) fn is_queueing(&self, now: Time) -> bool {
         let Some((oldest, _)) = self.in_flight.frames().next() else { return false };
-        self.line.is_slow() || self.line.has_queued(oldest, now) && !self.timeouts.has_passed(oldest)
+        // A pong for a later ping shows that the oldest frame has left the queue.
+        self.line.is_slow() || (self.line.has_queued(oldest, now) && !self.timeouts.has_passed(oldest))
     }
 
     /// Whether the remote peer has requested more than the line has carried yet.
@@ -441,7 +443,7 @@ impl Session {
         self.rtt = Rtt::default();
     }
 
-    /// When a missing pong raises an alarm.
+    /// When a missing pong raises an alarm, which makes all peers check their quiet links.
     pub(super) fn alarm_at(&self, interval: Duration) -> Option<Time> {
         let quiet = self.liveness.quiet.as_ref().filter(|_| self.phase == LinkPhase::Ready)?;
         quiet.alarm_at(self.liveness.last_received.time, self.rtt.timeout(), interval)

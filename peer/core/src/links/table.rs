@@ -41,7 +41,6 @@ const FRAME_TIME_MAX: Duration = Duration::from_secs(5);
 /// the network is longer.
 const PONG_WAIT_MAX: Duration = Duration::from_secs(60);
 
-/// Sessions by link, and active links by peer.
 #[derive(Debug, Default)]
 pub(crate) struct Links {
     sessions: Sessions,
@@ -107,7 +106,10 @@ impl Links {
         // The higher incarnation wins, and then the lower rank (the better path or transport).
         let by_rank = old.rank().cmp(&new.rank());
         let wins = match new.incarnation.cmp(&old.incarnation).then(by_rank) {
-            Ordering::Equal => old.dialled == new.dialled || new.dialled == (*me < peer),
+            Ordering::Equal => {
+                let is_dialled_by_lower_id = new.dialled == (*me < peer);
+                old.dialled == new.dialled || is_dialled_by_lower_id
+            }
             better => better == Ordering::Greater,
         };
         let old = old.link;
@@ -225,8 +227,8 @@ impl Links {
         }
     }
 
-    /// Whether this peer has no link to the wider network, but at most to peers that cannot be dialled. It
-    /// then cannot tell which members have failed.
+    /// Whether this peer has no link to the wider network (see [`Links::count_outward`]). It then cannot tell
+    /// which members have failed.
     pub(crate) fn is_cut_off(&self) -> bool {
         self.count_outward() == 0
     }
@@ -265,7 +267,9 @@ impl Links {
         let mut backlogs: Vec<usize> = answering
             .map(|session| session.count_unacknowledged_pushes() + session.bulk.count_deferred())
             .collect();
-        backlogs.len().checked_sub(1).map_or(0, |last| *backlogs.select_nth_unstable(last / 2).1)
+        let Some(last) = backlogs.len().checked_sub(1) else { return 0 };
+        let (_, median, _) = backlogs.select_nth_unstable(last / 2);
+        *median
     }
 
     /// Mean round trip over all links without the time in queues; zero while nothing is measured.

@@ -1,8 +1,9 @@
 //! The download of one large body: its holders, the chunks received and requested, and the links that wait
 //! for chunks. `bodies.rs` keeps one `Transfer` for each body.
 //!
-//! As in `swarm.rs`, each holder has a window, which limits its outstanding chunks. Chunks that time out are
-//! requested again, and every chunk is verified against the Merkle root from the transaction's header.
+//! `request` spreads the missing chunks over the holders, each of which has a *window*: a limit on its
+//! outstanding chunks. Chunks that time out are requested again. `put` verifies each chunk against the Merkle
+//! root from the transaction's header, and `into_body` assembles the body once it `is_whole`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -46,7 +47,6 @@ pub(crate) struct Request {
     pub(crate) count: u32,
 }
 
-/// The link to a holder.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct HolderLink {
     pub(crate) link: LinkId,
@@ -56,7 +56,7 @@ pub(crate) struct HolderLink {
     pub(crate) is_busy: bool,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone, Copy)]
 struct Holder {
     peer: PeerId,
     /// How often its chunks timed out. Each timeout halves its window and lowers its priority.
@@ -202,7 +202,6 @@ impl Transfer {
         true
     }
 
-    /// All links that wait for a chunk.
     pub(super) fn into_waiting(self) -> BTreeSet<LinkId> {
         self.waiting.into_values().flatten().collect()
     }
@@ -275,7 +274,7 @@ impl Transfer {
         (Arc::new(Body::from_verified(bytes, leaves)), pieces)
     }
 
-    /// Appends the requests to send now.
+    /// Appends the requests to send now. `link` returns the link to a holder, if there is one.
     pub(super) fn request(
         &mut self,
         id: TxId,
@@ -289,16 +288,12 @@ impl Transfer {
         self.expire(now, link);
         // Holders with fewer timeouts are asked first. Among those the origin comes last, and the others in
         // the order of their round trips.
-        let mut ranked_holders: Vec<(u32, bool, Duration, PeerId, LinkId)> = self
-            .holders
-            .iter()
-            .filter_map(|known| {
-                let is_origin = known.peer == self.origin;
-                link(&known.peer).map(|to| (known.late, is_origin, to.timeout, known.peer, to.link))
-            })
-            .collect();
-        ranked_holders.sort_unstable();
-        for (late, _, _, peer, link) in ranked_holders {
+        let mut linked: Vec<(Holder, HolderLink)> =
+            self.holders.iter().filter_map(|holder| Some((*holder, link(&holder.peer)?))).collect();
+        linked.sort_unstable_by_key(|(holder, to)| {
+            (holder.late, holder.peer == self.origin, to.timeout, holder.peer)
+        });
+        for (Holder { peer, late }, HolderLink { link, .. }) in linked {
             let window = (WINDOW_CHUNKS >> late.min(16)).max(1);
             let in_flight = self.asked.values().filter(|(asked, _)| *asked == peer).count();
             // Refill the window only when it is half empty, so that requests are few and the connection stays
@@ -311,13 +306,13 @@ impl Transfer {
                 self.asked.insert(index, (peer, now));
                 // Extend the previous request if this chunk follows its last one.
                 match requests.last_mut() {
-                    Some(Request { link: last, id: of, first, count })
-                        if *last == link
-                            && *of == id
-                            && *first + *count == index
-                            && *count < CHUNKS_PER_REQUEST_MAX =>
+                    Some(last)
+                        if last.link == link
+                            && last.id == id
+                            && last.first + last.count == index
+                            && last.count < CHUNKS_PER_REQUEST_MAX =>
                     {
-                        *count += 1;
+                        last.count += 1;
                     }
                     _ => requests.push(Request { link, id, first: index, count: 1 }),
                 }
@@ -360,17 +355,19 @@ impl Transfer {
         self.received > 0
     }
 
-    /// Requeues the chunks that timed out, and counts the timeout against their holders. The chunks of a busy
-    /// holder do not time out, unless a holder without timeouts answers more than twice as fast.
+    /// Requeues the chunks that timed out, and counts the timeout against their holders. A chunk times out
+    /// after four round-trip timeouts, and no earlier than `CHUNK_WAIT_MIN`. The chunks of a busy holder may
+    /// merely be queued, so they time out only if a punctual holder answers more than twice as fast.
     fn expire(&mut self, now: Time, link: &impl Fn(&PeerId) -> Option<HolderLink>) {
         let punctual = self.holders.iter().filter(|holder| holder.late == 0);
         let fastest = punctual.filter_map(|holder| Some(link(&holder.peer)?.timeout)).min();
         let is_late = |peer: &PeerId, asked_at: Time| {
-            now >= asked_at + CHUNK_WAIT_MIN
-                && link(peer).is_none_or(|to| {
-                    now >= asked_at + to.timeout * 4
-                        && (!to.is_busy || fastest.is_some_and(|fastest| fastest * 2 < to.timeout))
-                })
+            if now < asked_at + CHUNK_WAIT_MIN {
+                return false;
+            }
+            let Some(to) = link(peer) else { return true };
+            let has_faster_holder = fastest.is_some_and(|fastest| fastest * 2 < to.timeout);
+            now >= asked_at + to.timeout * 4 && (!to.is_busy || has_faster_holder)
         };
         let late: BTreeSet<PeerId> =
             self.outstanding().filter(|(peer, at)| is_late(peer, *at)).map(|(peer, _)| peer).collect();

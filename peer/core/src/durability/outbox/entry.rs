@@ -12,8 +12,8 @@ use crate::types::bounds::PUBLISHED_AHEAD_MS_MAX;
 use crate::types::{Now, Time, TxId, WallTime};
 
 /// A transaction counts as undeliverable after linked peers have denied holding it this many times and
-/// `UNDELIVERABLE_AFTER` has passed. Guess: a large body on a slow line gets minutes, since it is queried no
-/// more often than any other. Each republication doubles the denials needed for the next one.
+/// `UNDELIVERABLE_AFTER` has passed. Guess: long enough for a large body on a slow line. Each republication
+/// doubles the denials needed for the next one.
 pub(super) const DENIED_MIN: u32 = 10;
 /// A transaction counts as undeliverable only after it has been tracked for this long.
 const UNDELIVERABLE_AFTER: Duration = Duration::from_secs(60);
@@ -111,9 +111,8 @@ impl OutboxEntry {
     /// changed since it was signed. A transaction that is only dated in the future keeps its signature,
     /// because the present certificate may have expired by that date.
     pub(super) fn may_republishing_help(&self, now: Now) -> bool {
-        self.is_untrusted
-            || self.is_stuck(now.time)
-                && self.held_back_for(now.wall).is_zero()
-                && self.denied >= DENIED_MIN.saturating_mul(1 << self.republications.min(20))
+        let denials_needed = DENIED_MIN.saturating_mul(1 << self.republications.min(20));
+        let is_dated_ahead = !self.held_back_for(now.wall).is_zero();
+        self.is_untrusted || (self.is_stuck(now.time) && !is_dated_ahead && self.denied >= denials_needed)
     }
 }

@@ -6,7 +6,8 @@
 //! through the old transactions of one register in *pages*, asks one member about each page, and sends what
 //! that member lacks. One pass runs at a time.
 //!
-//! A drain and `register leave` rely on rounds. They request a pass to learn about the rest.
+//! A drain and `register leave` must know every transaction that another member lacks. Rounds tell them only
+//! about the recent ones, so they request a pass for the old ones (`find_missing`).
 
 mod page;
 
@@ -34,8 +35,8 @@ const PASSES_PER_AGE: u32 = 8;
 /// A requested pass reaches this far beyond the transactions that a round has left out, so that it also
 /// completes the next rounds.
 const REQUEST_MARGIN_MS: u64 = 2 * PUBLISHED_AHEAD_MS_MAX;
-/// While a member keeps refusing transactions, they are sent in the 1st, 2nd, 4th and 8th following pass and
-/// so on, and at least once in this many passes: about a day.
+/// The longest backoff, in passes, between two attempts to send transactions that a member keeps refusing:
+/// about a day. Until then, they are sent after the 1st, 2nd, 4th, 8th failed pass, and so on.
 const RESEND_PASSES_MAX: u32 = 128;
 /// Most transactions that a pass remembers as missing at the member. With more, the pass proves nothing.
 const MISSING_MAX: usize = IDS_PER_FRAME_MAX;
@@ -124,14 +125,15 @@ impl Trimming {
         before: WallTime,
         ctx: &mut Context,
     ) -> Option<Vec<TxId>> {
-        let is_enough =
+        let covers_request =
             |pass: &&Pass| pass.register == register && pass.link == link && pass.before >= before;
         if let Some(missing) =
-            self.completed.get(&register).filter(is_enough).and_then(|pass| pass.missing.clone())
+            self.completed.get(&register).filter(covers_request).and_then(|pass| pass.missing.clone())
         {
             return Some(missing);
         }
-        if ctx.config.retention.private_age.is_some() && !self.running.iter().any(|pass| is_enough(&pass)) {
+        let is_under_way = self.running.iter().any(|pass| covers_request(&pass));
+        if ctx.config.retention.private_age.is_some() && !is_under_way {
             let before = WallTime::from_unix_ms(before.as_unix_ms().saturating_add(REQUEST_MARGIN_MS));
             self.requested.insert(register, Pass { is_requested: true, ..Pass::new(register, link, before) });
             ctx.wake_at(Timer::Trim, ctx.now.time);
@@ -271,7 +273,8 @@ impl Trimming {
         }
     }
 
-    /// Deletes the confirmed transactions of a page, if the member `is_full` and the clock is trusted.
+    /// Notes the page's unconfirmed transactions in the pass. Deletes the confirmed ones, if the remote peer
+    /// is a full member (`is_full`) and the clock is trusted.
     fn end_page(&mut self, pass: &mut Pass, page: Page, is_full: bool, links: &mut Links, ctx: &mut Context) {
         let Page { unconfirmed, confirmed, .. } = page;
         if let Some(missing) = &mut pass.missing {
@@ -281,7 +284,7 @@ impl Trimming {
         let age = find_trimming_age(pass.register, ctx).filter(|_| is_full && !confirmed.is_empty());
         let cutoff = age.and_then(|age| may_trim_before(age, ctx.time_bounds()));
         let Some(cutoff) = cutoff else { return ctx.wake_at(Timer::Trim, ctx.now.time) };
-        // The store looks at every transaction before this time, so the time is no later than the page's end.
+        // The store scans all transactions up to `before`, so stop at the page's end to keep that scan short.
         let page_end = pass.next.map_or(u64::MAX, |next| next.published.as_unix_ms().saturating_add(1));
         let before = cutoff.min(WallTime::from_unix_ms(page_end));
         send_pending_acks(links, ctx);

@@ -1,5 +1,5 @@
-//! Checks that another member stores a page of this peer's old transactions, and decides when to send the
-//! ones that it lacks. Works on ids and times, not links.
+//! Before this peer deletes old transactions of a private register, another member must confirm them. This
+//! file checks one batch of them (a *page*), and decides when to send the ones that the member lacks.
 //!
 //! This peer first sends only its own transactions. Both tills of a shop hold all its sales, and would
 //! otherwise both upload them after an outage. The transactions of other peers follow once the member has
@@ -15,7 +15,8 @@ const STEP_INTERVAL: Duration = Duration::from_secs(2);
 /// The check of a page ends after this many unanswered questions in a row.
 const UNANSWERED_MAX: u32 = 5;
 
-/// Which of the missing transactions need not be sent any more.
+/// Which of the missing transactions were sent: none, this peer's own, or all. A page that may send nothing
+/// starts at `All`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Sent {
     Nothing,

@@ -1,4 +1,7 @@
-//! Per-link state of the rounds and downloads of reconciliation (see `sync/mod.rs`).
+//! What reconciliation remembers about downloading a backlog over one link. Several linked peers usually
+//! offer the same backlog, and `sync/sources.rs` uses this state to download it only once.
+//!
+//! A `PerKind` has one value for the open registers, and one for the private ones.
 
 use crate::data::register::PerKind;
 use crate::data::sequence::Counter;

@@ -1,8 +1,8 @@
-//! Per-link state about hubs, which `links/hubs.rs` explains and keeps up to date.
+//! What the two peers of a link have told each other about their hubs. A client uses this to skip the peers
+//! that get its transactions from a hub anyway. `links/hubs.rs` keeps it up to date.
 
 use crate::message::Hubs;
 
-/// What the two peers of a link have told each other about their hubs.
 #[derive(Debug, Default)]
 pub(crate) struct LinkHubs {
     /// The hubs that the remote peer is linked to.
@@ -17,6 +17,6 @@ pub(crate) struct LinkHubs {
     /// The remote peer is or was a hub of this peer.
     pub(crate) is_own_hub: bool,
     /// One of the two peers is a client of the other now. No other peer makes up for a transaction that is
-    /// lost on such a link, so the sender watches each push.
+    /// lost on such a link, so the sender tracks each push until it is acknowledged.
     pub(crate) joins_client_and_hub: bool,
 }

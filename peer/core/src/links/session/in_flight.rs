@@ -74,7 +74,6 @@ struct LateAck {
     at: Time,
 }
 
-/// What an acknowledgement has confirmed.
 #[derive(Debug, Default)]
 pub(crate) struct Acknowledged {
     /// Whether any bulk frame was acknowledged.
@@ -127,6 +126,7 @@ impl InFlight {
         } else if self.watched.len() - bulk.count_in_flight() >= WATCHED_MAX {
             return None;
         }
+        // A push is first checked after one timeout, because a late push causes a ping.
         let timeouts = if frame.push.is_some() { 1 } else { WATCH_TIMEOUTS };
         let sent = line.note_sent(frame.bytes, now);
         let left_at = now + line.queue_time();
@@ -151,13 +151,12 @@ impl InFlight {
         // Frames are watched in the order of their numbers, and an acknowledgement covers the 65 up to `ack`.
         let mut at = self.watched.partition_point(|watched| watched.sequence < ack.saturating_sub(64));
         while let Some(behind) = self.watched.get(at).and_then(|watched| ack.checked_sub(watched.sequence)) {
-            let is_done = behind == 0 || bits >> (behind - 1) & 1 == 1;
-            let Some(Watched { sequence, sent, frame, .. }) =
-                is_done.then(|| self.watched.remove(at)).flatten()
-            else {
+            let is_acknowledged = behind == 0 || (bits >> (behind - 1)) & 1 == 1;
+            if !is_acknowledged {
                 at += 1;
                 continue;
-            };
+            }
+            let Some(Watched { sequence, sent, frame, .. }) = self.watched.remove(at) else { break };
             if frame.is_bulk {
                 bulk.acknowledged(frame.bytes);
                 bulk.confirmed_at = Some(now);

@@ -1,8 +1,8 @@
 //! Failure detection on one link: when to ping the remote peer, when it is *suspect* (probably failed, so
 //! that other peers are preferred), and when the link is dead.
 //!
-//! `interval` is the heartbeat interval throughout. A quiet link is pinged less often than that (see
-//! `links/quiet.rs`).
+//! `interval` is the heartbeat interval throughout. A *pause* is the silence after which an idle link is
+//! pinged: one interval, or several on a quiet link (see `links/quiet.rs`).
 
 use std::time::Duration;
 
@@ -12,17 +12,16 @@ use crate::links::rtt::Rtt;
 use crate::message::{Message, PingNotice};
 use crate::types::{Now, Time};
 
-/// Even a busy link is pinged, because pings carry the checksum of the member list. A *pause* is the silence
-/// after which an idle link is pinged, and the two sides take turns of one or two pings. This peer pings at
-/// the latest after one pause for each ping of the remote peer's turn, plus this many pauses.
+/// Even a busy link is pinged, because pings carry the checksum of the member list. The two sides take turns
+/// of one or two pings. This peer waits at most one pause for each ping of the remote peer's turn, plus this
+/// many pauses.
 const PAUSES_AFTER_TURN_MAX: u32 = 2;
 /// Maximum liveness checks per heartbeat interval, so that hundreds of links do not each wake the peer.
 /// Guess: a ping can be an eighth of an interval late.
 pub(crate) const CHECKS_PER_INTERVAL: u32 = 8;
-/// Minimum wait for a pong before a silent peer becomes suspect (RFC 6298 § 2.4). With only the measured
-/// timeout, and no allowance for pings sent an eighth late, a peer that had just been pinged was skipped by
-/// pushes: one transaction in twenty took 117 ms instead of 57 to reach the last of 50 peers (simulated, 20
-/// ms, two transactions in 1.5 s).
+/// Minimum wait for a pong before a silent peer becomes suspect (RFC 6298 § 2.4). Without it and the
+/// allowance for late pings, pushes skip peers that were just pinged: one transaction in twenty then takes
+/// 117 ms instead of 57 to reach the last of 50 peers (simulated, 20 ms, two transactions in 1.5 s).
 const PONG_WAIT_MIN: Duration = Duration::from_secs(1);
 /// Silent heartbeat intervals after which a link is dead, unless its round trips are slow.
 const SILENT_INTERVALS_MAX: u32 = 3;
@@ -39,7 +38,6 @@ const ANSWER_WAIT_MIN: Duration = Duration::from_secs(2);
 /// is wrongly suspect.
 pub(super) const UNANSWERED_MIN: u32 = 3;
 
-/// The result of a liveness check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LivenessVerdict {
     /// There is nothing to do until this time.
@@ -103,13 +101,15 @@ impl Liveness {
         let (ping_at, dead_at) = match &self.quiet {
             None => (ping_after(interval), Some(last_received + patience)),
             Some(quiet) => {
-                let owed = self.owes_since.map(|since| since.max(pinged) + interval);
-                let earlier = owed.into_iter().chain(quiet.has_notice().then_some(now));
+                let heartbeat_at = ping_after(quiet.pause(last_received, interval));
+                let ack_overdue_at = self.owes_since.map(|since| since.max(pinged) + interval);
+                let notice_at = quiet.has_notice().then_some(now);
+                let ping_at = ack_overdue_at.into_iter().chain(notice_at).fold(heartbeat_at, Time::min);
                 // A quiet link is pinged when an alarm arrives, which is up to half an interval later than
                 // the usual heartbeat. The wait for the pong is shorter by that much.
                 let wait = patience.saturating_sub(interval + interval / 2);
                 let dead_at = quiet.probed().map(|probed| (probed + wait).max(last_received + patience));
-                (earlier.fold(ping_after(quiet.pause(last_received, interval)), Time::min), dead_at)
+                (ping_at, dead_at)
             }
         };
         if dead_at.is_some_and(|at| now >= at) {

@@ -53,8 +53,8 @@ pub(crate) struct LinkRegisters {
     /// Private registers of which the remote peer has sent a declaration whose signer this peer did not
     /// trust.
     untrusted: BTreeSet<RegisterId>,
-    /// For each register: the erased transactions (of which only the headers are stored) whose erasures the
-    /// remote peer lacks and cannot take from this peer, and the time at which this entry expires.
+    /// The erased transactions that the remote peer cannot store, because it refuses their erasures from this
+    /// peer. Each register's entry also has the time at which it expires.
     refused_headers: BTreeMap<RegisterId, (BTreeSet<TxId>, Time)>,
 }
 

@@ -56,11 +56,12 @@ impl LinkTimeouts {
     /// Handles the pong for any ping of the link, which was sent at `sent`. `was_queued`: the round trip took
     /// clearly longer than on an idle link. Returns whether a deadline was waiting for this pong.
     pub(crate) fn note_pong(&mut self, sent: Time, was_queued: bool, now: Time) -> bool {
-        if self.queued_ping.is_none_or(|earlier| sent >= earlier.answered + ANSWER_TIME) {
-            let earlier = std::mem::replace(
-                &mut self.queued_ping,
-                was_queued.then_some(QueuedPing { sent, answered: now }),
-            );
+        let is_too_soon = self.queued_ping.is_some_and(|earlier| sent < earlier.answered + ANSWER_TIME);
+        if !is_too_soon {
+            let earlier = self.queued_ping;
+            self.queued_ping = was_queued.then_some(QueuedPing { sent, answered: now });
+            // A prompt pong passes the deadlines up to its own ping. A queued ping passes only those up to
+            // the earlier queued ping, if there is one.
             let passed = if was_queued { earlier.map_or(Time::ZERO, |earlier| earlier.sent) } else { sent };
             self.passed = self.passed.max(passed);
         }
