@@ -145,7 +145,7 @@ impl Peer {
     pub fn poll_output(&mut self) -> Option<Output> {
         let outputs = &mut self.context.outputs;
         if outputs.is_empty() {
-            // Returns to the start of the ring buffer, which is the part that the processor has cached.
+            // Clearing the empty queue moves it back to the start of its buffer, which the CPU has cached.
             outputs.clear();
         }
         outputs.pop_front()

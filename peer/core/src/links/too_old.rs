@@ -25,6 +25,7 @@ impl TooOldPeers {
     /// Records that the peer with this URI and hello is refused, and returns its description.
     pub(super) fn refuse(&mut self, uri: &str, hello: &Hello, now: Time) -> TooOldPeer {
         let software = hello.record.as_ref().map(|signed| &signed.record.software);
+        // `software` ends in the version, after a space or a slash.
         let version = software.and_then(|software| software.rsplit([' ', '/']).next());
         let is_version = |text: &&str| text.split('.').all(|part| part.parse::<u16>().is_ok());
         let peer = TooOldPeer { uri: uri.to_owned(), version: version.filter(is_version).map(str::to_owned) };

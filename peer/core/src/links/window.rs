@@ -1,4 +1,5 @@
-//! Delay-based congestion windows for bulk data, driven by the round-trip time of pings sent alongside it.
+//! `BulkWindow` limits how many bytes of bulk data may be unacknowledged. Pings are sent alongside the data,
+//! and each round-trip time (a `WindowSample`) makes the window grow or shrink.
 //!
 //! Excess data in flight queues in kernel or router buffers and delays urgent frames. So bulk transfer
 //! targets a fixed queueing delay, as LEDBAT does (RFC 6817). The bytes in flight when a ping was sent and
@@ -27,30 +28,28 @@ const GROWTH_FACTOR_INITIAL: u32 = 8;
 /// idle path.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct RecentMinimum {
-    /// The minimum of the current period.
     current: Option<Duration>,
-    /// The minimum of the previous period.
-    before: Option<Duration>,
+    previous: Option<Duration>,
     /// When the current period began.
     since: Time,
 }
 
 impl RecentMinimum {
     pub(crate) fn get(&self) -> Option<Duration> {
-        self.current.into_iter().chain(self.before).min()
+        self.current.into_iter().chain(self.previous).min()
     }
 
     /// Adds a measurement and returns the minimum. `may_expire`: whether it may replace lower measurements
     /// that are old.
     pub(crate) fn measured(&mut self, delay: Duration, may_expire: bool, now: Time) -> Duration {
         if may_expire && now.since(self.since) > MINIMUM_PERIOD {
-            self.before = self.current;
+            self.previous = self.current;
             self.current = None;
             self.since = now;
         }
         let least = self.current.map_or(delay, |least| least.min(delay));
         self.current = Some(least);
-        self.before.map_or(least, |before| before.min(least))
+        self.previous.map_or(least, |previous| previous.min(least))
     }
 }
 
@@ -59,7 +58,6 @@ impl RecentMinimum {
 pub(crate) struct WindowSample {
     /// Bytes in flight when the ping was sent.
     pub(crate) bytes: u32,
-    /// The ping's round-trip time.
     pub(crate) rtt: Duration,
     /// The round-trip time without a queue of this peer's data.
     pub(crate) least: Duration,
@@ -83,25 +81,24 @@ impl WindowSample {
     }
 }
 
-/// A window for bulk data. Its size stays between `least` and `most`.
+/// The limit on unacknowledged bytes of bulk data, for one link or shared by many.
 #[derive(Debug)]
 pub(crate) struct BulkWindow {
     pub(super) bytes: u32,
-    least: u32,
-    most: u32,
+    bytes_min: u32,
+    bytes_max: u32,
     /// Whether the fast initial growth has ended. It ends when a ping meets a queue, which shows the path's
     /// capacity.
     pub(super) settled: bool,
     /// The last ping met hardly any queue.
     was_prompt: bool,
     /// For a shared window: when a ping on any link last returned in time.
-    in_time: Time,
+    in_time_at: Time,
 }
 
 impl BulkWindow {
-    /// Creates a window of `begin` bytes.
-    pub(crate) const fn new(least: u32, begin: u32, most: u32) -> Self {
-        Self { bytes: begin, least, most, settled: false, was_prompt: false, in_time: Time::ZERO }
+    pub(crate) const fn new(bytes_min: u32, bytes: u32, bytes_max: u32) -> Self {
+        Self { bytes, bytes_min, bytes_max, settled: false, was_prompt: false, in_time_at: Time::ZERO }
     }
 
     /// Updates a window that belongs to a single link.
@@ -121,7 +118,7 @@ impl BulkWindow {
         let bursts =
             (sample.least + QUEUE_DELAY_TARGET).div_duration_f64(sample.rtt.saturating_sub(sample.least));
         self.bytes = ((f64::from(sample.bytes) * bursts.min(GROWTH_FACTOR_INITIAL.into())) as u32)
-            .clamp(self.least, self.most);
+            .clamp(self.bytes_min, self.bytes_max);
         self.settled = true;
         true
     }
@@ -129,17 +126,18 @@ impl BulkWindow {
     /// Grows the window if the sample shows room for more. A sample with little data in flight says little
     /// about capacity, and leaves the window unchanged.
     fn grow(&mut self, sample: WindowSample) {
+        // Multiplies the usual target, so that the initial growth reaches `GROWTH_FACTOR_INITIAL`.
         let initial_factor =
             if self.settled || sample.is_late() { 1 } else { GROWTH_FACTOR_INITIAL / GROWTH_FACTOR_MAX };
-        // One prompt ping may have slipped in between two bursts. On a long line, doubling would then add a
-        // whole round trip.
+        // A settled window has room only after two prompt pings in a row. A single one may have slipped in
+        // between two bursts, and on a long line doubling would then add a whole round trip of delay.
         let was_prompt = std::mem::replace(&mut self.was_prompt, sample.is_prompt());
         let has_room = sample.is_prompt() && (was_prompt || !self.settled);
         let usual_target =
             if has_room { sample.bytes.saturating_mul(GROWTH_FACTOR_MAX) } else { sample.target_bytes() };
         let target = usual_target.saturating_mul(initial_factor);
         if target > self.bytes {
-            self.bytes = target.min(self.most);
+            self.bytes = target.min(self.bytes_max);
         }
     }
 
@@ -147,19 +145,19 @@ impl BulkWindow {
         if sample.is_late() {
             // Limit the cut: a single late ping may be due to a busy CPU.
             self.bytes =
-                sample.target_bytes().clamp(self.bytes / SHRINK_DIVISOR_MAX, self.bytes).max(self.least);
+                sample.target_bytes().clamp(self.bytes / SHRINK_DIVISOR_MAX, self.bytes).max(self.bytes_min);
             self.settled = true;
         }
     }
 
-    /// Updates a window shared by many links. A slow reader delays only its own link, so a late ping counts
-    /// only if no other ping has returned in time since it was sent, and if at least half of the window was
-    /// in use: otherwise it was late for another reason.
+    /// Updates a window shared by many links. A slow reader delays only its own link, so a late ping shrinks
+    /// the window only if no other ping has returned in time since it was sent. At least half of the window
+    /// must also have been in use, or the ping was late for another reason.
     pub(crate) fn update_shared(&mut self, sample: WindowSample, now: Time) {
         self.grow(sample);
         if !sample.is_late() {
-            self.in_time = now;
-        } else if now.since(self.in_time) > sample.rtt && sample.bytes >= self.bytes / 2 {
+            self.in_time_at = now;
+        } else if now.since(self.in_time_at) > sample.rtt && sample.bytes >= self.bytes / 2 {
             self.shrink(sample);
         }
     }

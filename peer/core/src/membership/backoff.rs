@@ -1,6 +1,6 @@
 //! Delays the next dial after a failed one: exponential backoff with jitter, for each address or peer.
 //!
-//! A peer that is cut off from the wider network shortens its waits (`cut_off_wait_max`).
+//! A peer that is *cut off* has no link to the wider network. It shortens its waits (`cut_off_wait_max`).
 
 use std::time::Duration;
 
@@ -34,6 +34,7 @@ pub(crate) fn cut_off_wait_max(network_size: usize, addresses: usize) -> Duratio
     CUT_OFF_ROUND.max(CUT_OFF_ROUND_PER_PEER * network_size as u32) / addresses.max(1) as u32
 }
 
+/// The backoff of one address or peer.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Retry {
     /// Consecutive failures.

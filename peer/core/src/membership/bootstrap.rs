@@ -62,8 +62,8 @@ struct BootstrapAddress {
     met: usize,
     /// How often the local peer reached itself here. A name may resolve to other peers as well.
     reached_self: usize,
-    /// Usually 0. If the peer at this address has closed its last link to the local peer because it prefers
-    /// another process with the local peer's identity, this is that remote peer's incarnation.
+    /// The incarnation of the remote peer that has closed its last link to this peer, in favour of another
+    /// process with this peer's identity. 0 if that has not happened.
     superseded_by: u64,
     /// Error of the last dial; empty if it succeeded.
     last_error: DialFailure,
@@ -114,9 +114,9 @@ impl Bootstrap {
         settled: impl Fn(&PeerId) -> bool,
     ) -> Vec<Address> {
         let mut due = Vec::new();
-        let met = self.met();
+        let answers = self.count_answers();
         for entry in &mut self.entries {
-            if due.len() < slots && entry.next(own, met, &settled).is_some_and(|next| next <= now) {
+            if due.len() < slots && entry.next(own, answers, &settled).is_some_and(|next| next <= now) {
                 entry.dialling = true;
                 due.push(entry.address.clone());
             }
@@ -126,11 +126,11 @@ impl Bootstrap {
 
     /// When the next address is to be dialled. The arguments are those of `due`.
     pub(crate) fn next(&self, own: &[Address], settled: impl Fn(&PeerId) -> bool) -> Option<Time> {
-        let met = self.met();
-        self.entries.iter().filter_map(|entry| entry.next(own, met, &settled)).min()
+        let answers = self.count_answers();
+        self.entries.iter().filter_map(|entry| entry.next(own, answers, &settled)).min()
     }
 
-    fn met(&self) -> usize {
+    fn count_answers(&self) -> usize {
         self.entries.iter().map(|entry| entry.met).sum()
     }
 
@@ -263,7 +263,6 @@ impl Bootstrap {
         })
     }
 
-    /// The status of every address.
     pub(crate) fn views(&self, me: &PeerId) -> Vec<BootstrapView> {
         let view = |entry: &BootstrapAddress| BootstrapView {
             address: entry.address.clone(),
@@ -300,14 +299,14 @@ impl BootstrapAddress {
         self.owner == AddressOwner::Own || self.owner == AddressOwner::Unknown && self.reached_self > 0
     }
 
-    /// When to dial the address next, if at all. `met` is the number of answers at all bootstrap addresses.
-    fn next(&self, own: &[Address], met: usize, settled: impl Fn(&PeerId) -> bool) -> Option<Time> {
+    /// When to dial the address next, if at all. `answers` counts the answers at all bootstrap addresses.
+    fn next(&self, own: &[Address], answers: usize, settled: impl Fn(&PeerId) -> bool) -> Option<Time> {
         if self.dialling || own.contains(&self.address) {
             return None;
         }
         match &self.owner {
             AddressOwner::Claimed(peer, check_at) if settled(peer) => {
-                (met < PEERS_MET_MIN).then(|| self.retry.next.max(*check_at))
+                (answers < PEERS_MET_MIN).then(|| self.retry.next.max(*check_at))
             }
             AddressOwner::Peer(peer) if settled(peer) => None,
             AddressOwner::Own => None,

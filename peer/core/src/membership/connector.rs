@@ -1,8 +1,10 @@
 //! Opens and maintains this peer's links.
 //!
 //! On `Timer::Dial`, `Connector` starts the dials that `DialScheduler` and `ExtraLinks` have chosen, and
-//! closes links that are no longer needed. When a dial fails or a link ends, it sets the backoff for the next
-//! dial.
+//! closes visits that are no longer needed. When a dial fails or a link ends, it sets the backoff for the
+//! next dial. It also reports members that do not answer to other peers, as *missing*.
+//!
+//! A peer is *cut off* if it has no link to the wider network. It then keeps its backoffs short.
 
 use std::time::Duration;
 
@@ -63,13 +65,12 @@ impl Connector {
         ctx.wake_at(Timer::Dial, ctx.now.time);
     }
 
-    /// Replaces the peers with which this peer exchanges cursors.
     pub(crate) fn set_cursor_keepers(&mut self, keepers: Vec<PeerId>, ctx: &mut Context) {
         self.extra_links.set_cursor_keepers(keepers);
         ctx.wake_at(Timer::Dial, ctx.now.time);
     }
 
-    /// Keeps links to some of the peers that this peer's transactions wait for.
+    /// Keeps links to some of the destinations that this peer's outbox waits for.
     pub(crate) fn want_destinations(&mut self, peers: Vec<PeerId>, ctx: &mut Context) {
         if self.extra_links.set_destinations(peers) {
             ctx.wake_at(Timer::Dial, ctx.now.time);
@@ -90,9 +91,8 @@ impl Connector {
         self.extra_links.wants(peer)
     }
 
-    /// Whether a shortcut to `peer` may be tried: `peer` is not shut out, and has not just declined a link.
-    /// For a peer that can be dialled the backoff is ignored, because it may come from failed dials to the
-    /// advertised addresses.
+    /// Whether a shortcut to `peer` may be tried: `peer` is not shut out, and its backoff has ended. A
+    /// dialable peer's backoff is ignored: it may come from failed dials to its advertised addresses.
     pub(crate) fn allows_shortcut(&self, peer: &PeerId, directory: &Directory, ctx: &Context) -> bool {
         let is_due = directory.is_dialable(peer, &ctx.sites)
             || self.dial_scheduler.contacts.next(peer).is_none_or(|at| at <= ctx.now.time);
@@ -192,27 +192,28 @@ impl Connector {
         if rows.is_single() || !is_caught_up || links.visited().all(is_wanted) {
             return;
         }
-        let mut needed = Tally::new(rows);
-        let mut visits = Vec::new();
+        // Counts by row the links that stay open in any case.
+        let mut kept_links = Tally::new(rows);
+        let mut spare_visits = Vec::new();
         for session in links.active().filter(|session| !session.is_shortcut()) {
             let row = rows.row(&session.peer.id, session.location);
             // A peer of another site that answers only at a bootstrap address keeps its link. Otherwise it
             // would be dialled there again at once.
-            let is_only_way =
+            let is_only_route =
                 session.reachable && !session.location.is_exposed && ctx.sites.is_foreign(session.location);
             // A silent link is left to end as a failure, because reports that its peer is missing are ignored
             // while the link stands.
             let is_silent = || session.is_suspect(ctx.now.time, ctx.config.discovery.heartbeat_interval);
-            if session.visit && !is_only_way && !is_wanted(&session.peer.id) && !is_silent() {
-                visits.push((session.link, session.peer.id, row));
+            if session.visit && !is_only_route && !is_wanted(&session.peer.id) && !is_silent() {
+                spare_visits.push((session.link, session.peer.id, row));
             } else {
-                needed.add(row, session.reachable);
+                kept_links.add(row, session.reachable);
             }
         }
-        let own = rows.grid.row(&ctx.me);
+        let own_row = rows.grid.row(&ctx.me);
         // Keep the visits into this peer's own row, and into rows that still lack links.
-        visits.retain(|(_, _, row)| *row != own && needed.missing(*row) == 0);
-        for (link, peer, _) in visits {
+        spare_visits.retain(|(_, _, row)| *row != own_row && kept_links.missing(*row) == 0);
+        for (link, peer, _) in spare_visits {
             links.retire(link, GoodbyeReason::Unused, ctx);
             links.release(&peer, link);
         }
@@ -240,8 +241,8 @@ impl Connector {
         }
     }
 
-    /// Backs off after a failed dial. A member is reported missing to other peers at the first dial since its
-    /// last link that it does not answer at all.
+    /// Backs off after a failed dial. The first time that a member does not answer at all since its last
+    /// link, it is reported missing to other peers.
     pub(crate) fn dial_failed(
         &mut self,
         op: OpId,
@@ -333,6 +334,7 @@ impl Connector {
         self.back_off(&session.peer.id, ctx);
     }
 
+    /// Closes a link on which the remote peer has said goodbye, and sets the backoff that suits its reason.
     pub(crate) fn receive_goodbye(
         &mut self,
         link: LinkId,
@@ -341,7 +343,7 @@ impl Connector {
         links: &mut Links,
         ctx: &mut Context,
     ) {
-        let is_active = links.active_links().iter().any(|(_, standing)| *standing == link);
+        let is_active = links.active_links().iter().any(|(_, active)| *active == link);
         let Some(session) = links.get_mut(link) else { return };
         let peer = session.peer.id;
         match reason {

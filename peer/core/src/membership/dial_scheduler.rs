@@ -1,9 +1,11 @@
 //! Decides what to dial and when: bootstrap addresses, members that the grid needs, and members that may be
 //! gone. `Connector` calls `DialScheduler::dial` whenever `Timer::Dial` fires.
 //!
-//! This peer's connectivity state follows from whether the links that the grid needs are up. A *candidate* is
-//! a member that the grid wants dialled. A *forgotten* peer was dropped from the member table because it
-//! stayed unreachable. The *width* is the present limit on concurrent dials.
+//! A *candidate* is a member that the grid wants dialled. A *forgotten* peer was dropped from the member
+//! table because it stayed unreachable. The *width* is the present limit on concurrent dials. This peer is
+//! *cut off* while it has no link to the wider network.
+//!
+//! The scheduler also computes this peer's connectivity `State`, from whether the grid's links are up.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -151,17 +153,18 @@ impl DialScheduler {
     /// candidates, members that may be gone, and forgotten peers. Sets `Timer::Dial` for the next dial.
     pub(super) fn dial(&mut self, directory: &Directory, links: &Links, ctx: &mut Context) {
         let now = ctx.now.time;
-        let room = ctx.config.limits.links_max.saturating_sub(links.len() + self.dialling);
+        let free_links = ctx.config.limits.links_max.saturating_sub(links.len() + self.dialling);
         let width = self.window.width.saturating_sub(links.count_dialled_awaiting_hello());
-        // The slot that members may get beyond the width, see below, has to stay within `DIALS_MAX`.
-        let slots = width.min(DIALS_MAX - 1).saturating_sub(self.dialling).min(room);
-        // A known member needs no bootstrap dial: it is dialled if the grid needs it.
-        let is_linked = !links.is_cut_off();
+        // `- 1` leaves room for the further slot that members get below.
+        let slots = width.min(DIALS_MAX - 1).saturating_sub(self.dialling).min(free_links);
+        // A peer is settled if it needs no bootstrap dial. A dialable member needs none while this peer is
+        // connected: it is dialled if the grid needs it.
+        let is_connected = !links.is_cut_off();
         let banned = &self.banned;
         let is_settled = |peer: &PeerId| {
             // A shortcut is not enough: a peer learns its own addresses only over ordinary links.
             links.is_reached_without_shortcut(peer)
-                || is_linked && directory.is_dialable(peer, &ctx.sites)
+                || is_connected && directory.is_dialable(peer, &ctx.sites)
                 || banned.contains(peer)
         };
         let due = self.bootstrap.due(now, slots, &ctx.config.advertise, is_settled);
@@ -187,10 +190,10 @@ impl DialScheduler {
             self.note_state(directory, links, ctx);
         }
         let (mut suspected, next_suspected) = self.suspected(directory, ctx);
-        let mut list = self.cached_candidates.take().unwrap_or_default();
-        let had_candidates = !list.is_empty();
-        self.dial_from(&mut list, width, directory, links, ctx);
-        self.cached_candidates.get_or_insert(list);
+        let mut candidates = self.cached_candidates.take().unwrap_or_default();
+        let had_candidates = !candidates.is_empty();
+        self.dial_from(&mut candidates, width, directory, links, ctx);
+        self.cached_candidates.get_or_insert(candidates);
         if had_candidates {
             self.recheck_if_degraded(now);
         }
@@ -272,18 +275,16 @@ impl DialScheduler {
         }
         let reached = links.reached();
         let mut linked = self.links_by_row(&reached, directory, links, &ctx.sites);
-        let own = directory.wanted_grid.row(&ctx.me);
+        let own_row = directory.wanted_grid.row(&ctx.me);
         while self.dialling < width && links.len() + self.dialling < ctx.config.limits.links_max {
             let Some(peer) = list.pop() else { break };
             let row = directory.link_row(&peer, &ctx.sites);
             let suspected = self.contacts.is_suspected(&peer);
             // A member whose row has enough links is dialled only if it may be gone, and then as a visit.
-            let is_full = row != own && linked.missing(row) == 0;
-            if is_full && !suspected
-                || reached.binary_search(&peer).is_ok()
-                || self.banned.contains(&peer)
-                || self.contacts.next(&peer).is_none_or(|at| at > ctx.now.time)
-            {
+            let is_full = row != own_row && linked.missing(row) == 0;
+            let is_needed = (!is_full || suspected) && reached.binary_search(&peer).is_err();
+            let is_due = self.contacts.next(&peer).is_some_and(|at| at <= ctx.now.time);
+            if !is_needed || !is_due || self.banned.contains(&peer) {
                 continue;
             }
             let Some(member) = directory.members.get(&peer) else { continue };
@@ -309,7 +310,7 @@ impl DialScheduler {
         // When a whole network starts, both sides would dial, so the higher id waits. A peer without an
         // address cannot be dialled and does not wait.
         let wait_ends = ctx.began.time + HIGHER_ID_WAIT;
-        let waits = wait_ends > now && !ctx.config.advertise.is_empty();
+        let is_starting = wait_ends > now && !ctx.config.advertise.is_empty();
         // While the best candidates are in backoff, the grid uses others that can be dialled now.
         let linked = self.links_by_row(reached, directory, links, &ctx.sites);
         // A `Picker` is offered candidates, and keeps the best ones for the links that each row lacks.
@@ -320,7 +321,7 @@ impl DialScheduler {
         let mut unlikely = ready.clone();
         let mut waiting = Vec::new();
         self.for_each_candidate(reached, &linked, directory, ctx, |peer, member, row, at| {
-            let at = if waits && *peer < ctx.me { at.max(wait_ends) } else { at };
+            let at = if is_starting && *peer < ctx.me { at.max(wait_ends) } else { at };
             if !member.is_dialable(&ctx.sites) {
                 unlikely.candidate(peer, row);
             } else if at <= now {
@@ -330,24 +331,27 @@ impl DialScheduler {
             }
         });
         // `wanted` is what the grid would choose if no member were in backoff.
-        let mut all = ready.clone();
+        let mut ready_or_waiting = ready.clone();
         for (peer, row, _) in &waiting {
-            all.candidate(peer, *row);
+            ready_or_waiting.candidate(peer, *row);
         }
-        let wanted = all.wanted();
+        let wanted = ready_or_waiting.wanted();
         let unlikely = unlikely.wanted();
-        let place = |peer: &PeerId| waiting.binary_search_by_key(peer, |(peer, ..)| *peer).ok();
+        let find_backoff_end = |peer: &PeerId| {
+            let index = waiting.binary_search_by_key(peer, |(peer, ..)| *peer).ok()?;
+            let (_, _, retry_at) = waiting[index];
+            Some(retry_at)
+        };
         let unlikely_retry_at =
             unlikely.iter().filter_map(|peer| self.contacts.next(peer)).filter(|at| *at > now);
-        let retry_at =
-            wanted.iter().filter_map(place).map(|place| waiting[place].2).chain(unlikely_retry_at).min();
-        let mut list = ready.wanted();
-        list.extend(unlikely);
-        list.reverse();
-        Candidates { due: list, retry_at, needs_dials: !wanted.is_empty() }
+        let retry_at = wanted.iter().filter_map(find_backoff_end).chain(unlikely_retry_at).min();
+        let mut due = ready.wanted();
+        due.extend(unlikely);
+        due.reverse();
+        Candidates { due, retry_at, needs_dials: !wanted.is_empty() }
     }
 
-    /// Calls `visit_member` for each member of this peer's row or of a row that lacks links, with the
+    /// Calls `on_candidate` for each member of this peer's row or of a row that lacks links, with the
     /// member's row and the time of its next attempt. Skips members that have no suitable address, or are
     /// banned, linked or being dialled.
     ///
@@ -359,15 +363,15 @@ impl DialScheduler {
         linked: &Tally,
         directory: &Directory,
         ctx: &Context,
-        mut visit_member: impl FnMut(&PeerId, &Member, u32, Time),
+        mut on_candidate: impl FnMut(&PeerId, &Member, u32, Time),
     ) {
         let rows = directory.link_rows(&ctx.sites);
-        let own = directory.wanted_grid.row(&ctx.me);
+        let own_row = directory.wanted_grid.row(&ctx.me);
         let mut reached = reached.iter().peekable();
         let mut contacts = self.contacts.all.iter().peekable();
         for (peer, member) in directory.members.iter() {
             let row = rows.row(peer, member.location);
-            if row != own && linked.missing(row) == 0 {
+            if row != own_row && linked.missing(row) == 0 {
                 continue;
             }
             while reached.next_if(|other| *other < peer).is_some() {}
@@ -380,8 +384,8 @@ impl DialScheduler {
             }
             match contacts.peek().filter(|(other, _)| *other == peer) {
                 Some(_) if self.contacts.dialled.contains(peer) => {}
-                Some((_, contact)) => visit_member(peer, member, row, contact.retry.next),
-                None => visit_member(peer, member, row, Time::ZERO),
+                Some((_, contact)) => on_candidate(peer, member, row, contact.retry.next),
+                None => on_candidate(peer, member, row, Time::ZERO),
             }
         }
     }
@@ -453,10 +457,10 @@ impl DialScheduler {
         let active = links.active_links().iter().map(|(peer, _)| peer);
         let linked = count_by_row(active, directory, links, &ctx.sites);
         let rows = directory.link_rows(&ctx.sites);
-        let own = directory.wanted_grid.row(&ctx.me);
+        let own_row = directory.wanted_grid.row(&ctx.me);
         directory.members.iter().any(|(peer, member)| {
             let row = rows.row(peer, member.location);
-            (row == own || linked.missing(row) > 0)
+            (row == own_row || linked.missing(row) > 0)
                 && member.is_dialable(&ctx.sites)
                 && !links.is_linked(peer)
                 && !self.banned.contains(peer)
@@ -470,7 +474,7 @@ impl DialScheduler {
             && self.dialling + links.count_dialled_awaiting_hello() > 0
     }
 
-    /// Emits an event if the state has changed.
+    /// Emits an event if the connectivity state has changed.
     pub(super) fn note_state(&mut self, directory: &Directory, links: &Links, ctx: &mut Context) {
         let state = self.state(directory, links, ctx);
         let from = std::mem::replace(&mut self.last_state, state);

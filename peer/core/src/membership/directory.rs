@@ -58,7 +58,7 @@ pub(crate) struct Directory {
 #[derive(Debug)]
 struct LocalMembers {
     count: usize,
-    /// The number of these members that have an address, in each of `ROWS_MAX` rows.
+    /// The number of these members that are reachable, in each of `ROWS_MAX` rows.
     dialable: Vec<u16>,
 }
 
@@ -147,14 +147,13 @@ impl Directory {
         self.members.get(peer).map(|member| member.record.record.is_partial)
     }
 
-    /// This peer's record, once signed.
     pub(crate) fn own(&self) -> Option<&Arc<SignedRecord>> {
         self.own.as_ref().map(|(own, _)| own)
     }
 
     pub(super) fn set_own(&mut self, record: Arc<SignedRecord>, now: Time) {
-        let as_before = self.own.take().filter(|(old, _)| old.certificate == record.certificate);
-        self.own = Some((record, as_before.map_or(now, |(_, since)| since)));
+        let with_same_certificate = self.own.take().filter(|(old, _)| old.certificate == record.certificate);
+        self.own = Some((record, with_same_certificate.map_or(now, |(_, since)| since)));
     }
 
     /// Order-independent digest of all records.
@@ -182,6 +181,7 @@ impl Directory {
         self.members.get(peer).is_some_and(|member| member.is_dialable(sites))
     }
 
+    /// The grid that the present members would form with this row count.
     pub(crate) fn grid_of(&self, rows: u32, ctx: &Context) -> Grid {
         let me = (!ctx.config.advertise.is_empty()).then_some(&self.me);
         Grid::new(rows, self.local.as_ref().map_or(&self.members.known.dialable, |local| &local.dialable), me)
@@ -219,8 +219,8 @@ impl Directory {
             local.count += 1;
             local.dialable[grid::row(peer, ROWS_MAX) as usize] += u16::from(member.is_reachable);
             let start = (member.record.record.incarnation, *peer);
-            if ctx.config.sharing.is_full_holder(&member.record.record) && start < (ctx.incarnation, self.me)
-            {
+            let is_senior = start < (ctx.incarnation, self.me);
+            if ctx.config.sharing.is_full_holder(&member.record.record) && is_senior {
                 earliest = earliest.min(start);
                 seniority = Seniority { rank: seniority.rank + 1, senior: Some(earliest.1) };
             }

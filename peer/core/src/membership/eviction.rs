@@ -2,10 +2,10 @@
 //! first sent its record.
 //!
 //! A peer that introduces thousands of members, real or fake, must not crowd out those that other peers
-//! introduce. So members are grouped by introducer, and those of the most frequent introducer by the network
-//! of their address. The largest group loses a member to any smaller group (as in Bitcoin's address tables,
-//! Heilman et al., USENIX Security 2015). Each eviction makes the groups more equal, so evictions end. If all
-//! addresses are in one network, as those of pods are, the network has no effect.
+//! introduce. So members are grouped by introducer. The largest of these groups is divided further, by the IP
+//! network or DNS domain of each member's address. The largest group loses a member for a newcomer to any
+//! smaller group (as in Bitcoin's address tables, Heilman et al., USENIX Security 2015). Each eviction makes
+//! the groups more equal, so evictions end.
 //!
 //! Within the largest group, the member table evicts the member with the oldest record. It spares members
 //! that are linked, are being dialled, or once had a long-lived link.
@@ -67,21 +67,22 @@ impl EvictionQuota {
         let mut introducers = [0; GROUPS];
         let mut networks = [0; GROUPS];
         members.clone().for_each(|(introducer, _)| introducers[usize::from(introducer)] += 1);
-        let most = largest_group(&introducers);
-        for (_, address) in members.filter(|(introducer, _)| *introducer == most) {
+        let top_introducer = largest_group(&introducers);
+        for (_, address) in members.filter(|(introducer, _)| *introducer == top_introducer) {
             networks[usize::from(network(address))] += 1;
         }
-        Self { introducers, networks, top_introducer: most, top_network: largest_group(&networks) }
+        Self { introducers, networks, top_introducer, top_network: largest_group(&networks) }
     }
 
     /// Whether a member may be evicted for a newcomer with this introducer and address. That is so if the
     /// newcomer's group would still be smaller than the largest group is now.
     pub(crate) fn admits(&self, introducer: u8, address: Option<&Address>) -> bool {
-        let fewer = |counts: &[u16; GROUPS], group: u8, most: u8| {
-            counts[usize::from(group)] + 1 < counts[usize::from(most)]
+        let stays_smaller = |counts: &[u16; GROUPS], group: u8, largest: u8| {
+            counts[usize::from(group)] + 1 < counts[usize::from(largest)]
         };
-        fewer(&self.introducers, introducer, self.top_introducer)
-            || introducer == self.top_introducer && fewer(&self.networks, network(address), self.top_network)
+        stays_smaller(&self.introducers, introducer, self.top_introducer)
+            || introducer == self.top_introducer
+                && stays_smaller(&self.networks, network(address), self.top_network)
     }
 
     /// Whether a member is in the group that evictions come from.

@@ -78,7 +78,7 @@ pub(crate) struct Exchange {
     asked: BTreeMap<LinkId, Time>,
     /// The state of the rate limiter for requests on new links; see `allow`.
     requests_spent_until: Time,
-    /// The state of the rate limiter for records in answers.
+    /// The same for records in answers.
     answers_spent_until: Time,
     /// The current interval between exchanges, before `interval` applies its bounds.
     pause: Duration,
@@ -108,6 +108,7 @@ impl Exchange {
         self.schedule(directory, ctx);
     }
 
+    /// The present interval between exchanges. Its minimum grows with the network, up to 1,000 members.
     fn interval(&self, directory: &Directory, ctx: &Context) -> Duration {
         let least = EXCHANGE_PAUSE_PER_MEMBER * directory.network_size().min(1_000) as u32;
         self.pause.max(least).max(EXCHANGE_PAUSE_MIN).min(ctx.config.discovery.refresh_interval)
@@ -179,8 +180,8 @@ impl Exchange {
         self.schedule(directory, ctx);
         // First report the peers that the requester still lists, although they are gone.
         let suspected = contacts.suspected();
-        let missed = suspected.filter(|(_, contact)| contact.is_gone).map(|(peer, _)| peer);
-        let gone = known.map_or_default(|known| directory.members.gone_but_listed(known, missed));
+        let unanswering = suspected.filter(|(_, contact)| contact.is_gone).map(|(peer, _)| peer);
+        let gone = known.map_or_default(|known| directory.members.gone_but_listed(known, unanswering));
         if !gone.is_empty() {
             links.send(link, SendPriority::Control, Message::Missed { peers: gone }, ctx);
         }
@@ -213,9 +214,11 @@ impl Exchange {
     /// Whether the link may be asked for records now. `unprompted` requests, such as those on new links,
     /// share a rate limit.
     fn may_ask(&mut self, link: LinkId, now: Time, unprompted: bool) -> bool {
-        let recently = self.asked.get(&link).is_some_and(|at| now.since(*at) < LINK_REQUEST_INTERVAL_MIN);
+        let was_asked_recently =
+            self.asked.get(&link).is_some_and(|at| now.since(*at) < LINK_REQUEST_INTERVAL_MIN);
         let spent_until = &mut self.requests_spent_until;
-        if recently || unprompted && allow(spent_until, REQUESTS_BURST, REQUEST_INTERVAL, 1, now) == 0 {
+        let mut take_quota = || allow(spent_until, REQUESTS_BURST, REQUEST_INTERVAL, 1, now) == 1;
+        if was_asked_recently || unprompted && !take_quota() {
             return false;
         }
         self.asked.insert(link, now);

@@ -2,10 +2,13 @@
 //! `Connector` records these in `Contacts`, and asks it when a member may be dialled again and when to forget
 //! a member.
 //!
-//! A member is *suspected* from a lost link, a failed dial or another peer's report until its next sign of
-//! life. It is *gone* once a dial was not answered, or if it cannot be dialled at all. It is forgotten after
-//! it has been unreachable for about the configured time `forget_after`. Links are *lost*; a member is
-//! *missing* when a peer reports to other peers that it cannot reach the member.
+//! A member that fails passes through three stages:
+//!
+//! - It is *suspected* after a lost link, a failed dial or a report, until its next sign of life.
+//! - It is *gone* once a dial was not answered, or at once if it cannot be dialled.
+//! - It is *forgotten* after it has been unreachable for about the configured time `forget_after`.
+//!
+//! A peer that cannot reach a member reports it to other peers as *missing*.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -24,8 +27,8 @@ const SLOW_MEMBER_FACTOR: u32 = 5;
 /// silent link is closed, plus the time for the report to spread, all peers forget it within a minute.
 pub(crate) const REPORTED_MISSING_DIVISOR: u32 = 4;
 /// Divisor of `forget_after`: the time that an undialable member has to reconnect before it is reported
-/// missing. Guess: it redials within seconds. Adding the 15 s from `REPORTED_MISSING_DIVISOR` and 15 s until
-/// a silent link is closed, all peers forget it within a minute too.
+/// missing. Guess: it redials within seconds. With 15 s until a silent link is closed, and 15 s after the
+/// report (`REPORTED_MISSING_DIVISOR`), all peers forget it within a minute too.
 pub(crate) const RECONNECT_DIVISOR: u32 = 8;
 
 /// Backoff for dialling a member that prefers another process with this peer's identity; doubles up to
@@ -35,7 +38,7 @@ const SUPERSEDED_WAIT_MAX: Duration = Duration::from_secs(5 * 60);
 
 /// When a network partition may have ended, gone members are not forgotten for this long. That is time for an
 /// earlier dial to time out, and for two further addresses to be tried.
-const GRACE_AFTER_CUT: Duration = Duration::from_secs(8);
+const GRACE_AFTER_PARTITION: Duration = Duration::from_secs(8);
 
 /// Link duration after which a member is never evicted from a full member table. Guess.
 pub(crate) const ANCHORED_AFTER: Duration = Duration::from_secs(10 * 60);
@@ -51,7 +54,7 @@ pub(crate) struct Contact {
     /// addresses last changed.
     pub(super) was_in_reach: bool,
     /// The index of the next address to dial, modulo the number of addresses in the member's record.
-    address: usize,
+    address_index: usize,
     /// Since when the member has been suspected; `None` if it is not.
     pub(super) unreachable: Option<Time>,
     /// A dial since `unreachable` was not answered, or the member cannot be dialled at all.
@@ -64,7 +67,7 @@ pub(crate) struct Contact {
     /// The member is not forgotten before this time. It is set once while the member is unreachable.
     grace_ends: Option<Time>,
     /// When another peer last reported the member missing.
-    missed: Option<Time>,
+    reported_at: Option<Time>,
     /// Boxed, because most members have none.
     pub(crate) last_error: Option<Box<DialFailure>>,
     /// When the last frame arrived on the member's last link.
@@ -79,11 +82,12 @@ impl Contact {
 
     /// Whether this peer has reported the member missing, or another peer has at `time` or later.
     pub(super) fn is_reported_since(&self, time: Time) -> bool {
-        self.is_gone && !self.awaits_reconnect || self.missed.is_some_and(|at| at >= time)
+        let is_reported_here = self.is_gone && !self.awaits_reconnect;
+        is_reported_here || self.reported_at.is_some_and(|at| at >= time)
     }
 
     fn failed(&mut self, error: DialFailure, now: Time, rng: &mut ChaCha8Rng) -> u32 {
-        self.address = self.address.wrapping_add(1);
+        self.address_index = self.address_index.wrapping_add(1);
         self.last_error = Some(Box::new(error));
         self.retry.failed(now, rng);
         self.retry.failures
@@ -109,7 +113,6 @@ impl Contacts {
         self.get(peer).is_some_and(Contact::is_suspected)
     }
 
-    /// The suspected members, by id.
     pub(crate) fn suspected(&self) -> impl Iterator<Item = (&PeerId, &Contact)> {
         self.suspected.iter().filter_map(|peer| self.all.get_key_value(peer))
     }
@@ -124,7 +127,7 @@ impl Contacts {
     /// address to dial.
     pub(crate) fn dialling(&mut self, peer: PeerId, addresses: usize) -> usize {
         self.dialled.insert(peer);
-        self.all.entry(peer).or_default().address % addresses.max(1)
+        self.all.entry(peer).or_default().address_index % addresses.max(1)
     }
 
     /// Records a failed dial and moves on to the next address. Returns the number of consecutive failures.
@@ -161,7 +164,7 @@ impl Contacts {
     pub(crate) fn unanswered(&mut self, peer: &PeerId, now: Time, rng: &mut ChaCha8Rng) {
         self.dialled.remove(peer);
         if let Some(contact) = self.all.get_mut(peer) {
-            contact.address = contact.address.wrapping_add(1);
+            contact.address_index = contact.address_index.wrapping_add(1);
             contact.retry.failed(now, rng);
         }
     }
@@ -171,7 +174,7 @@ impl Contacts {
     pub(super) fn note_out_of_reach(&mut self, peer: &PeerId, since: Time) {
         let Some(contact) = self.all.get_mut(peer) else { return };
         contact.last_error = None;
-        if contact.is_suspected() && contact.missed.is_some_and(|at| at >= since) {
+        if contact.is_suspected() && contact.reported_at.is_some_and(|at| at >= since) {
             contact.is_gone = true;
         } else {
             self.note_alive(peer);
@@ -201,7 +204,7 @@ impl Contacts {
             for other in &self.suspected {
                 if let Some(contact) = self.all.get_mut(other).filter(|contact| contact.is_gone) {
                     contact.retry.end_backoff(now);
-                    contact.grace_ends.get_or_insert(now + GRACE_AFTER_CUT);
+                    contact.grace_ends.get_or_insert(now + GRACE_AFTER_PARTITION);
                 }
             }
         }
@@ -211,7 +214,6 @@ impl Contacts {
         contact.last_error = None;
     }
 
-    /// Records how long a link lasted.
     pub(crate) fn note_link_duration(&mut self, peer: PeerId, duration: Duration) {
         if duration >= ANCHORED_AFTER {
             self.all.entry(peer).or_default().is_anchor = true;
@@ -257,7 +259,6 @@ impl Contacts {
         (contact.superseded, next)
     }
 
-    /// Records why the member refused a link.
     pub(crate) fn refused(&mut self, peer: &PeerId, why: DialFailure) {
         self.all.entry(*peer).or_default().last_error = Some(Box::new(why));
     }
@@ -267,7 +268,7 @@ impl Contacts {
     pub(crate) fn renewed(&mut self, peer: &PeerId, next: Time) {
         if let Some(contact) = self.all.get_mut(peer) {
             contact.retry.reset();
-            contact.address = 0;
+            contact.address_index = 0;
         }
         if next > Time::ZERO {
             self.all.entry(*peer).or_default().retry.hold_until(next);
@@ -284,10 +285,10 @@ impl Contacts {
     /// `again_after` ago.
     pub(crate) fn missed(&mut self, peer: PeerId, now: Time, again_after: Duration) -> bool {
         let contact = self.all.entry(peer).or_default();
-        if contact.missed.is_some_and(|at| now.since(at) < again_after) {
+        if contact.reported_at.is_some_and(|at| now.since(at) < again_after) {
             return false;
         }
-        contact.missed = Some(now);
+        contact.reported_at = Some(now);
         true
     }
 
@@ -350,7 +351,7 @@ impl Contacts {
             let Some(since) = contact.unreachable else { return false };
             // A report counts even if it came up to `forget_after` before this peer began to suspect the
             // member.
-            let others_miss = contact.missed.is_some_and(|at| at + forget_after >= since);
+            let others_miss = contact.reported_at.is_some_and(|at| at + forget_after >= since);
             let after = match (contact.is_gone, others_miss) {
                 (true, true) => forget_after / REPORTED_MISSING_DIVISOR,
                 (true, false) => forget_after,

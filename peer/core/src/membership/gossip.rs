@@ -58,7 +58,6 @@ type Frames = Vec<Vec<Arc<SignedRecord>>>;
 pub(crate) struct Gossip {
     /// The newest queued record of each peer.
     news: BTreeMap<PeerId, Arc<SignedRecord>>,
-    /// Missing members still to be reported.
     missed: BTreeSet<Missing>,
     next_batch_at: Time,
 }
@@ -107,40 +106,39 @@ impl Gossip {
 
     /// Forwards queued records and reports of missing members.
     pub(crate) fn send_batch(&mut self, directory: &Directory, links: &mut Links, ctx: &mut Context) {
-        let mut all: Vec<LinkId> = links.active_links().iter().map(|(_, link)| *link).collect();
+        let mut targets: Vec<LinkId> = links.active_links().iter().map(|(_, link)| *link).collect();
         // A shortcut carries news only if one of its ends is cut off from the wider network. A remote peer
         // shows that it is cut off by asking this peer to keep the heartbeat on the link (`is_watch_link`).
         if !links.is_cut_off() {
             for spare in links.shortcuts().filter(|session| !session.is_watch_link()) {
-                all.retain(|link| *link != spare.link);
+                targets.retain(|link| *link != spare.link);
             }
         }
-        // The fan-outs for the records of leaving peers and for all other records. A small network uses all
-        // links.
-        let mut leaving_count = all.len();
-        let mut news = all.len();
+        // A fan-out is the number of links that get an item. A small network uses all links.
+        let mut leaving_fan_out = targets.len();
+        let mut news_fan_out = targets.len();
         // A network is large once its peers are divided into rows, or into sites with enough peers for rows.
         // Its peers are then no longer all linked to each other.
         let is_large = directory.wanted_grid.rows > 1
             || ctx.sites.is_split() && directory.network_size() >= GRID_PEERS_MIN;
-        if is_large && all.len() > NEWS_FAN_OUT {
+        if is_large && targets.len() > NEWS_FAN_OUT {
             let fan_out = if ctx.sites.is_split() { LEAVING_FAN_OUT_SITES } else { LEAVING_FAN_OUT };
-            leaving_count = leaving_count.min(fan_out);
-            news = NEWS_FAN_OUT;
-            // `partial_shuffle` puts the chosen links at the end.
-            let _chosen = all.partial_shuffle(&mut ctx.rng, leaving_count);
+            leaving_fan_out = leaving_fan_out.min(fan_out);
+            news_fan_out = NEWS_FAN_OUT;
+            // `partial_shuffle` puts the chosen links at the end, from where each fan-out below takes them.
+            let _chosen = targets.partial_shuffle(&mut ctx.rng, leaving_fan_out);
         }
         let peers = self.take_missed();
-        let missed_count = if is_large { leaving_count.min(LEAVING_FAN_OUT) } else { leaving_count };
-        let recipients = if peers.is_empty() { &[] } else { &all[all.len() - missed_count..] };
+        let missed_fan_out = if is_large { leaving_fan_out.min(LEAVING_FAN_OUT) } else { leaving_fan_out };
+        let recipients = if peers.is_empty() { &[] } else { &targets[targets.len() - missed_fan_out..] };
         for link in recipients {
             links.send(*link, SendPriority::Control, Message::Missed { peers: peers.clone() }, ctx);
         }
         let (leaving, staying) = self.take_news(ctx.now.time);
         ctx.wake_at(Timer::MembershipGossip, (!self.missed.is_empty()).then_some(self.next_batch_at));
-        for (frames, count) in [(leaving, leaving_count), (staying, news)] {
+        for (frames, fan_out) in [(leaving, leaving_fan_out), (staying, news_fan_out)] {
             for records in frames {
-                for link in &all[all.len() - count..] {
+                for link in &targets[targets.len() - fan_out..] {
                     let message = Message::Records { records: records.clone(), news: true, routed: false };
                     links.send(*link, SendPriority::Control, message, ctx);
                 }
@@ -178,6 +176,7 @@ pub(crate) fn pack(records: impl Iterator<Item = Arc<SignedRecord>>) -> Frames {
     let mut frames = Frames::new();
     let mut bytes = 0;
     for record in records {
+        // 16 bytes are an allowance for the encoding.
         let length = record.signed.len() + record.signature.len() + record.certificate.len() + 16;
         match frames.last_mut() {
             Some(frame)

@@ -1,5 +1,5 @@
-//! Compares the hello of a new link with what this peer knows about the remote peer. The hello usually
-//! carries the remote peer's record.
+//! Compares the hello of a new link with what this peer knows about the remote peer. `locate_peer` notes
+//! where that peer is. `list_notices` finds what that peer has to be told, as after a time away.
 
 use super::directory::Directory;
 use super::failure::Contacts;
@@ -29,8 +29,8 @@ pub(super) fn locate_peer(session: &mut Session, hello: &Hello, directory: &Dire
     session.apart = record.map_or_default(|record| FailureDomains::between(&ctx.config, record));
 }
 
-/// The records of the peers that have left while this peer could not reach the remote peer. Without them, the
-/// remote peer would take those peers for lost, and report them as away.
+/// The last records of the peers that have left the network while this peer could not reach the remote peer.
+/// Without them, the remote peer would assume that those peers have failed, and report them as away.
 fn list_missed_departures(
     peer: &PeerId,
     directory: &Directory,
@@ -51,8 +51,9 @@ fn list_missed_departures(
     frames.into_iter().map(|records| Message::Records { records, news: false, routed: false }).collect()
 }
 
-/// The messages that tell the remote peer which departures it has missed, and that make it sign a newer record
-/// if its present one would not be believed.
+/// The messages to send to the remote peer of a new link: the departures that it has missed, a report that it
+/// is missing, and its own last record from a start with a higher incarnation. Either of the last two makes
+/// it sign a newer record, because other peers would not believe its present one.
 pub(super) fn list_notices(
     peer: &PeerId,
     hello: &Hello,

@@ -156,24 +156,25 @@ impl KnownRecords {
         let peer = &member.record.peer;
         self.dialable.resize(ROWS_MAX as usize, 0);
         let row = &mut self.dialable[grid::row(peer, ROWS_MAX) as usize];
-        let members = if member.is_reachable { row } else { &mut self.hidden };
+        let counter = if member.is_reachable { row } else { &mut self.hidden };
         let mark = mark(peer, &member.record.record);
         let partial = u16::from(member.record.record.is_partial);
-        let one = Site::of_peer(member.location, member.is_reachable);
-        let site = self.sites.entry(one.id).or_insert(Site { id: one.id, ..Site::default() });
+        // What this member adds to the counts of its site.
+        let share = Site::of_peer(member.location, member.is_reachable);
+        let site = self.sites.entry(share.id).or_insert(Site { id: share.id, ..Site::default() });
         if is_added {
-            site.add(&one);
+            site.add(&share);
             self.partial += partial;
-            *members += 1;
+            *counter += 1;
             self.digest.add(&mark);
             self.sum = self.sum.wrapping_add(peer.prefix());
         } else {
-            site.subtract(&one);
+            site.subtract(&share);
             if site.members == 0 {
-                self.sites.remove(&one.id);
+                self.sites.remove(&share.id);
             }
             self.partial -= partial;
-            *members -= 1;
+            *counter -= 1;
             self.digest.remove(&mark);
             self.sum = self.sum.wrapping_sub(peer.prefix());
         }

@@ -11,10 +11,9 @@ use crate::data::envelope::{SignedRecord, mark};
 use crate::message::Marks;
 use crate::types::bounds::{PART_BITS_MAX, RECORD_MARKS_MAX};
 
-/// A record with its short id.
+/// A record with its mark.
 pub(crate) type MarkedRecord<'a> = ([u8; 8], &'a Arc<SignedRecord>);
 
-/// The difference between two peers' sets of records.
 pub(crate) struct Difference {
     /// Records that the requesting peer lacks.
     pub(crate) missing_remotely: Vec<Arc<SignedRecord>>,
@@ -30,7 +29,8 @@ pub(crate) fn short_id(record: &SignedRecord) -> [u8; 8] {
 /// Chooses the range of peer ids that a request covers: all ids if the marks of `count` records fit in a
 /// frame, or else a random part. The result lists no marks yet.
 pub(crate) fn choose_part(count: usize, rng: &mut impl RngExt) -> Marks {
-    // Ids are hashes: a part is seldom larger than twice its share.
+    // The ids are split into 2^`part_bits` parts. Ids are hashes, so a part seldom has more than twice its
+    // share of the records.
     let part_bits = (2 * count).div_ceil(RECORD_MARKS_MAX).next_power_of_two().trailing_zeros();
     let part_bits = if count <= RECORD_MARKS_MAX { 0 } else { part_bits.min(PART_BITS_MAX) };
     Marks { part_bits, part: rng.random_range(0..1 << part_bits), marks: Vec::new() }

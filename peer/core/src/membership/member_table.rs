@@ -21,13 +21,15 @@ use crate::types::bounds::{KNOWN_MEMBERS_MAX, MISSED_PER_FRAME_MAX};
 use crate::types::{PeerId, Time};
 use crate::view::Size;
 
+/// What a record has changed in the table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Change {
     /// A member that was not known.
     Joined,
     /// A newer record of a known member.
     Renewed,
-    /// A peer has left. It need not be a member: this peer may have forgotten it, and take it for lost.
+    /// The record says that its peer leaves. That peer need not be a member any more: this peer may have
+    /// forgotten it as failed.
     Left,
     /// The record was not newer than the known one, or found no room.
     None,
@@ -100,9 +102,9 @@ impl MemberTable {
         self.quota = is_full.then(|| Box::new(EvictionQuota::of(members)));
     }
 
-    /// Reports of the peers that are gone, but whose exact record the remote peer still lists in `known`; at
-    /// most one frame of them. They are the peers with a tombstone, and the members in `missed`. The remote
-    /// peer has not received the earlier report, or learned of these peers afterwards.
+    /// Reports the peers that are gone, but whose exact record the remote peer still lists in `known`; at
+    /// most one frame of them. A peer is gone if it has a tombstone, or is one of the unreachable members in
+    /// `missed`. The remote peer has not received the earlier report, or learned of these peers later.
     pub(crate) fn gone_but_listed<'a>(
         &self,
         known: &Marks,
@@ -153,10 +155,9 @@ impl MemberTable {
         };
         member.introducer = old.introducer;
         let record = &member.record.record;
-        if old.is_out_of_reach()
-            && record.is_partly_reachable
-            && record.addresses == old.record.record.addresses
-        {
+        // Addresses that did not work from here are still taken to fail, unless they have changed.
+        let has_same_addresses = record.addresses == old.record.record.addresses;
+        if old.is_out_of_reach() && record.is_partly_reachable && has_same_addresses {
             member.set_out_of_reach(true);
         }
         if old.record.certificate == member.record.certificate {

@@ -4,9 +4,9 @@
 //! only makes the receiver dial a member that it has no link to, and the receiver forwards it only if that
 //! dial fails. So a false report reaches only the sender's linked peers and costs each one dial.
 //!
-//! A member that cannot be dialled, at all or from other sites, is reported by the peers whose links to it
-//! were lost and not restored, and every receiver that cannot dial it forwards the report. If the member is
-//! alive, it receives the report too and signs a newer record, as SWIM's members refute a suspicion.
+//! A member that cannot be dialled, such as a peer behind a NAT, is reported by the peers whose links to it
+//! were lost and not restored. A receiver that cannot dial the member forwards the report unchecked. If the
+//! member is alive, it receives the report too and *refutes* it by signing a newer record, as in SWIM.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -32,7 +32,6 @@ const DIAL_JITTER_MAX: Duration = Duration::from_millis(500);
 /// Maximum number of remembered reports about unknown peers. Further ones are ignored.
 const UNKNOWN_MAX: usize = 1024;
 
-/// Applies the reports of other peers.
 #[derive(Debug, Default)]
 pub(super) struct MissingReports {
     /// Reports about peers that are not known here. Their records may still arrive from a peer that has not

@@ -87,7 +87,7 @@ pub(crate) use self::verification::{ReceivedRecord, RecordSource};
 /// is limited. Guess.
 const RELAY_PAUSE: Duration = Duration::from_secs(10);
 
-/// What dissemination borrows while it handles one input.
+/// The members, links and context, which dissemination borrows together while it handles one input.
 pub(crate) struct Network<'a> {
     pub(crate) directory: &'a Directory,
     pub(crate) links: &'a mut Links,
@@ -181,7 +181,8 @@ impl Membership {
         ctx: &mut Context,
     ) -> bool {
         let Some((reason, is_outdated)) = self.own_record.signed(op, ctx.now.time) else { return false };
-        // A plain renewal is sent row by row if the links allow it. Any other record is gossiped.
+        // A plain renewal changes only the record's sequence. It is sent row by row if the links allow it.
+        // Any other record is gossiped.
         let mut is_routed = false;
         if let Some(record) = &record {
             let refresh_ms = ctx.config.discovery.refresh_interval.as_millis() as u64;
@@ -256,26 +257,27 @@ impl Membership {
         let now = ctx.now.time;
         let from_itself = peer == from;
         // A record is news if it is being spread, as opposed to sent in answer to a request.
-        let news = source != RecordSource::Response;
+        let is_news = source != RecordSource::Response;
         let refresh_ms = ctx.config.discovery.refresh_interval.as_millis() as u64;
         let old = self.directory.members.get(&peer).map(|member| &member.record);
         // If the member may be gone, other peers are waiting for its record, so it is forwarded promptly.
         let suspected = self.connector.dial_scheduler.contacts.is_suspected(&peer);
-        let periodic = !suspected && old.is_some_and(|old| record.only_renews(old, refresh_ms));
+        let is_plain_renewal = !suspected && old.is_some_and(|old| record.only_renews(old, refresh_ms));
         let pause = RELAY_PAUSE.min(ctx.config.discovery.refresh_interval / 2);
-        let is_frequent =
+        let is_too_soon =
             self.directory.members.get(&peer).is_some_and(|member| now.since(member.received_at) < pause);
         let has_new_certificate = old.is_some_and(|old| record.certificate != old.certificate);
-        if old
-            .is_some_and(|old| old.record.site != record.record.site || old.record.zone != record.record.zone)
-        {
+        let has_moved = old.is_some_and(|old| {
+            old.record.site != record.record.site || old.record.zone != record.record.zone
+        });
+        if has_moved {
             self.connector.extra_links.note_moved();
             ctx.wake_in(Timer::Dial, DIAL_PAUSE);
         }
         self.make_room(record, &from, links, ctx);
         let change = self.directory.members.apply(record.clone(), &from, now);
         ctx.signal(Signal::RecordVerified(record.clone()));
-        if change == Change::Joined && !news && !from_itself {
+        if change == Change::Joined && !is_news && !from_itself {
             self.exchange.note_found_record(&self.directory, ctx);
         }
         match change {
@@ -323,20 +325,21 @@ impl Membership {
         {
             self.apply_missing(&[missing], links, ctx);
         }
-        if source == RecordSource::Routed && !is_frequent {
+        // A routed record that comes straight from a peer of another row is relayed to this peer's row.
+        if source == RecordSource::Routed && !is_too_soon {
             if from_itself {
                 renewals::relay(record, &self.directory, links, ctx);
             }
             // Only a plain renewal stops here. Any other record is gossiped too, even if the sender marked it
             // as routed.
-            if periodic {
+            if is_plain_renewal {
                 return;
             }
         }
         // Also forward a renewal that came in a response: it may have overtaken the gossip, which would
         // otherwise stop here.
-        if news || from_itself || change == Change::Renewed {
-            self.gossip.forward_record(record.clone(), periodic, ctx);
+        if is_news || from_itself || change == Change::Renewed {
+            self.gossip.forward_record(record.clone(), is_plain_renewal, ctx);
         }
     }
 
@@ -359,7 +362,6 @@ impl Membership {
         }
     }
 
-    /// Sends the records that the requester lacks, and requests those that this peer lacks.
     pub(crate) fn answer_records_request(
         &mut self,
         link: LinkId,

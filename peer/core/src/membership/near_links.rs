@@ -91,24 +91,24 @@ impl NearLinks {
                 && !ctx.sites.is_foreign(session.location)
         };
         let own_row = grid.row(&ctx.me);
-        let mut own = Vec::new();
+        let mut in_own_row = Vec::new();
         let mut nearest = BTreeMap::new();
         for session in links.active().filter(can_be_head) {
             let Some(round_trip) = session.rtt.smoothed() else { continue };
             let peer = session.peer.id;
             if grid.row(&peer) == own_row {
-                own.push(round_trip);
+                in_own_row.push(round_trip);
             } else {
                 let best = nearest.entry(grid.row(&peer)).or_insert((round_trip, peer));
                 *best = (round_trip, peer).min(*best);
             }
         }
         self.kept = nearest.values().map(|(_, peer)| *peer).filter(|peer| self.wants(peer)).collect();
-        own.sort_unstable();
-        let Some(near) = own.get(own.len() / NEAR_SHARE) else { return Vec::new() };
+        in_own_row.sort_unstable();
+        let Some(achievable) = in_own_row.get(in_own_row.len() / NEAR_SHARE) else { return Vec::new() };
         let mut far: Vec<(Duration, u32)> =
             nearest.into_iter().map(|(row, (round_trip, _))| (round_trip, row)).collect();
-        far.retain(|(round_trip, _)| *round_trip > *near + FAR_MARGIN);
+        far.retain(|(round_trip, _)| *round_trip > *achievable + FAR_MARGIN);
         far.sort_unstable();
         far.into_iter().rev().map(|(_, row)| row).collect()
     }

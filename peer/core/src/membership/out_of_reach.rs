@@ -72,7 +72,9 @@ pub(super) fn link_ready(
     directory: &mut Directory,
     ctx: &mut Context,
 ) {
-    if !session.is_ordinary() || !session.dialled && is_from_internet(session) {
+    // A peer that connects from the internet may still be impossible to dial from here.
+    let shows_reach = session.is_ordinary() && (session.dialled || !is_from_internet(session));
+    if !shows_reach {
         return;
     }
     let peer = session.peer.id;

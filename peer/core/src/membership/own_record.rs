@@ -123,7 +123,8 @@ impl OwnRecord {
     /// this peer has forgotten a quarter as many members as the network now has.
     pub(super) fn was_isolated(&self, is_first_link: bool, network_size: usize, ctx: &Context) -> bool {
         let is_old = ctx.now.time.since(self.signed_at) >= ctx.config.discovery.forget_after / 2;
-        is_first_link && is_old || self.members_forgotten * 4 >= network_size && self.members_forgotten > 0
+        let has_forgotten_many = self.members_forgotten * 4 >= network_size && self.members_forgotten > 0;
+        is_first_link && is_old || has_forgotten_many
     }
 
     /// Handles a report that this peer is missing. If some members cannot dial this peer to check, it signs a
@@ -135,12 +136,15 @@ impl OwnRecord {
         rival_watch: &mut RivalWatch,
         ctx: &mut Context,
     ) {
-        let is_answered = |own: &Arc<SignedRecord>| own.record.sequence > missing.sequence;
+        let is_refutation = |own: &Arc<SignedRecord>| own.record.sequence > missing.sequence;
         let can_all_dial = ctx.sites.can_all_dial(ctx.sites.location, !ctx.config.advertise.is_empty());
-        if (!can_all_dial || ctx.is_partly_reachable())
-            && missing.incarnation == rival_watch.advertised_incarnation(ctx.incarnation)
+        let needs_refutation = !can_all_dial || ctx.is_partly_reachable();
+        let is_about_this_process =
+            missing.incarnation == rival_watch.advertised_incarnation(ctx.incarnation);
+        if needs_refutation
+            && is_about_this_process
             && missing.sequence <= sequence_max(ctx.now)
-            && !directory.own().is_some_and(is_answered)
+            && !directory.own().is_some_and(is_refutation)
             && self.raise_sequence_above(missing.sequence)
         {
             self.sign(SignReason::for_phase(ctx.lifecycle.phase), rival_watch, ctx);

@@ -24,14 +24,15 @@ pub(super) fn assigned_peers(directory: &Directory, ctx: &Context) -> Vec<PeerId
         .members
         .iter()
         .filter(|(_, member)| member.is_reachable && !ctx.sites.is_foreign(member.location));
-    // `count` includes this peer, and `before` is its position among those peers by id.
-    let (count, before) =
-        local.fold((1, 0), |(count, before), (peer, _)| (count + 1, before + u64::from(*peer < ctx.me)));
+    // `count` includes this peer, and `position` is its index among those peers by id.
+    let (count, position) =
+        local.fold((1, 0), |(count, position), (peer, _)| (count + 1, position + u64::from(*peer < ctx.me)));
     if count > 1 && ctx.config.advertise.is_empty() {
         return Vec::new();
     }
-    // Every peer of the site has another `before`, so `LINKS_PER_ROW` of them match each exposed peer.
-    let is_assigned = |peer: &PeerId| (peer.prefix() % count + before) % count < LINKS_PER_ROW as u64;
+    // Each peer of the site has a different `position`, so the sum takes each value below `count` once. Thus
+    // `LINKS_PER_ROW` peers of the site are assigned to each exposed peer.
+    let is_assigned = |peer: &PeerId| (peer.prefix() % count + position) % count < LINKS_PER_ROW as u64;
     let exposed =
         directory.members.iter().filter(|(peer, member)| member.location.is_exposed && is_assigned(peer));
     exposed.map(|(peer, _)| *peer).take(ASSIGNED_MAX).collect()

@@ -1,4 +1,5 @@
-//! Remembers the peers that have left the network, or that this peer has dropped from its member table.
+//! Remembers the peers that have left the network, and those that this peer has *forgotten*: dropped from its
+//! member table because they fell silent.
 //!
 //! Other peers may still gossip the last record of such a peer. A *tombstone* stops that record from adding
 //! the peer again. The tombstone is removed when a newer record arrives, or when a dropped peer connects and
@@ -51,7 +52,6 @@ impl Tombstone {
     }
 }
 
-/// One tombstone for each peer that has left or was forgotten.
 #[derive(Debug, Default)]
 pub(super) struct Tombstones {
     all: BTreeMap<PeerId, Tombstone>,
@@ -78,15 +78,16 @@ impl Tombstones {
         self.all.remove(peer);
     }
 
-    /// Whether a record received from `from` overrides its peer's tombstone: it is newer, or the peer itself
-    /// has sent its last record again or one of another start. `None` if there is no tombstone.
+    /// Whether a record received from `from` overrides its peer's tombstone; `None` without a tombstone. A
+    /// newer record does. From the peer itself, so does the same record, or one of another start.
     pub(super) fn yields_to(&self, record: &SignedRecord, from: &PeerId) -> Option<bool> {
         let last = &self.all.get(&record.peer)?.last.record;
         let received = (record.record.incarnation, record.record.sequence);
         let known = (last.incarnation, last.sequence);
         // Another start has a lower incarnation if the peer has lost its disk and its clock was set back.
         let is_current = received == known || record.record.incarnation != last.incarnation;
-        Some(received > known || record.peer == *from && is_current && !record.record.leaving)
+        let has_returned = record.peer == *from && is_current && !record.record.leaving;
+        Some(received > known || has_returned)
     }
 
     /// The last record of a peer that was forgotten, and did not leave.
@@ -99,7 +100,7 @@ impl Tombstones {
         self.all.get(peer).filter(|tombstone| tombstone.forgotten().is_some()).map(|tombstone| tombstone.at)
     }
 
-    /// The records of the peers that have left since `margin` before `since`, the latest first.
+    /// The last records of the peers that have left at `since - margin` or later, the latest first.
     pub(super) fn list_departures(&self, since: Time, margin: Duration) -> Vec<&Arc<SignedRecord>> {
         let is_recent =
             |tombstone: &&Tombstone| tombstone.last.record.leaving && tombstone.at + margin >= since;

@@ -48,14 +48,15 @@ pub struct Marks {
 impl Marks {
     /// Whether the peer's id has the prefix.
     pub fn covers(&self, peer: &PeerId) -> bool {
-        (peer.prefix() >> 32) >> (32 - self.part_bits.min(32)) == u64::from(self.part)
+        let first_32_bits = peer.prefix() >> 32;
+        first_32_bits >> (32 - self.part_bits.min(32)) == u64::from(self.part)
     }
 
     /// The range of ids that have the prefix.
     pub fn covered(&self) -> RangeInclusive<PeerId> {
-        let free = 32 - self.part_bits.min(32);
-        let first = (u64::from(self.part) << free) as u32;
-        let last = first | ((1_u64 << free) - 1) as u32;
+        let free_bits = 32 - self.part_bits.min(32);
+        let first = (u64::from(self.part) << free_bits) as u32;
+        let last = first | ((1_u64 << free_bits) - 1) as u32;
         let id_with_prefix = |start: u32, rest| {
             let mut bytes = [rest; 32];
             bytes[..4].copy_from_slice(&start.to_be_bytes());
@@ -94,11 +95,7 @@ pub enum Message {
         transactions: u64,
     },
     /// The sender is closing the link.
-    Goodbye {
-        reason: GoodbyeReason,
-        /// Human-readable detail.
-        detail: String,
-    },
+    Goodbye { reason: GoodbyeReason, detail: String },
     /// A transaction.
     Push(Push<Carried>),
     /// The sender holds these transactions.
@@ -230,7 +227,6 @@ pub enum Message {
         id: TxId,
         /// The chunk's index; `None`: the body inside a push.
         chunk: Option<u32>,
-        /// What is wrong with it.
         detail: String,
     },
 }
@@ -264,9 +260,7 @@ pub struct Hello {
     pub version: u32,
     /// Lowest version accepted.
     pub version_min: u32,
-    /// Network id.
     pub network: String,
-    /// The sender's incarnation.
     pub incarnation: u64,
     /// 16 random bytes that the dialling peer chooses, and that the other peer repeats.
     pub session: [u8; 16],
@@ -430,7 +424,6 @@ pub struct Sync {
     pub round: u64,
     /// The ranges to compare, in order; there may be gaps between them.
     pub ranges: Vec<SyncRange>,
-    /// What the round compares.
     pub scope: Scope,
     /// The sender holds no transaction published before this time. With [`Scope::Private`] this is the
     /// sender's current time instead, from which each register's retention age is subtracted.
@@ -490,7 +483,6 @@ pub struct SyncRange {
     pub lower: SyncBound,
     /// Exclusive.
     pub upper: SyncBound,
-    /// What the sender holds in the range.
     pub content: SyncContent,
 }
 
@@ -499,7 +491,6 @@ pub struct SyncRange {
 pub struct SyncBound {
     /// [`RegisterId::MIN`] with [`Scope::Open`], which orders all registers together.
     pub register: RegisterId,
-    /// Milliseconds since the Unix epoch.
     pub published: WallTime,
     /// An id, or an id prefix padded with zeros.
     pub id: [u8; 32],

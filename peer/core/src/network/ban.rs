@@ -47,11 +47,9 @@ impl BannedBy {
 /// One ban. A subject can have one ban from each authority, and stays banned until all of them have ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ban {
-    /// The banned peer or network.
     pub subject: Subject,
     /// Display name: the peer's SPIFFE URI (its id if the URI is unknown), or the network.
     pub name: String,
-    /// The authority that issued the ban.
     pub by: BannedBy,
     /// Human-readable reason; may be empty.
     pub reason: String,

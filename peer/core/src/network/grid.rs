@@ -4,8 +4,9 @@
 //! A peer links to all peers of its own row and to a few of every other row. So an origin can push to a head
 //! in each row, and each head can reach the rest of its row.
 //!
-//! Row = H(peer id) mod R, R a power of two near the square root of the number of peers, as in Kelips'
-//! affinity groups. Pure arithmetic over ids.
+//! A peer's row is its id modulo the row count, a power of two near the square root of the number of peers,
+//! as in Kelips' affinity groups. `Grid` merges the rows that have too few dialable members. `Tally` counts a
+//! peer's links into each row, and `Picker` chooses the peers to dial for the links that are missing.
 
 use crate::network::site::{Location, Sites};
 use crate::types::bounds::{GRID_PEERS_MIN, ROWS_MAX};
@@ -26,6 +27,7 @@ pub(crate) fn rows(peers: usize, current_rows: u32) -> u32 {
         return 1;
     }
     // R rows suit R² peers and 2R rows suit 4R². The count changes around their geometric mean, 2R² peers.
+    // The smallest grid has 4 rows.
     let mut rows = if current_rows > 1 { current_rows } else { 4 };
     while rows < ROWS_MAX && peers * 100 > 2 * (rows as usize).pow(2) * (100 + HYSTERESIS_PERCENT) {
         rows *= 2;
@@ -47,13 +49,13 @@ pub(crate) struct Grid {
     /// The row count before merging: a power of two; 1 while there is no grid.
     pub(crate) rows: u32,
     /// For each row, the row that it is merged into, or itself. Empty if no rows are merged.
-    joined: Vec<u16>,
+    merged_into: Vec<u16>,
 }
 
 impl Grid {
     /// A grid without merged rows.
     pub(crate) const fn of(rows: u32) -> Self {
-        Self { rows, joined: Vec::new() }
+        Self { rows, merged_into: Vec::new() }
     }
 
     /// Builds a grid of `rows` rows, and merges those with too few dialable members. `others`: the number of
@@ -63,32 +65,35 @@ impl Grid {
         if rows <= 1 {
             return Self::of(1);
         }
-        // Index n + r holds the number of dialable members in row r of a grid with n rows.
+        // `dialable` has the counts for the grids of 1, 2, 4, ... `rows` rows. Index n + r holds the number
+        // of dialable members in row r of the grid with n rows. The largest grid is filled in first.
         let count = rows as usize;
         let mut dialable = vec![0; 2 * rows as usize];
-        for finest in others.chunks(count) {
-            dialable[count..].iter_mut().zip(finest).for_each(|(sum, one)| *sum += one);
+        for counts in others.chunks(count) {
+            dialable[count..].iter_mut().zip(counts).for_each(|(sum, members)| *sum += members);
         }
         if let Some(me) = me {
             dialable[count + row(me, rows) as usize] += 1;
         }
-        // The indices of the two rows into which a row splits when the row count doubles.
-        let parts = |rows: usize, row: usize| [2 * rows + row, 3 * rows + row];
+        // When the row count doubles from n, row r splits into the rows r and n + r. These are their indices.
+        let halves = |rows: usize, row: usize| [2 * rows + row, 3 * rows + row];
+        // In each smaller grid, a row has the sum of its two halves.
         for at in (1..count).rev() {
             let rows = 1 << at.ilog2();
-            dialable[at] = parts(rows, at - rows).iter().map(|part| dialable[*part]).sum();
+            dialable[at] = halves(rows, at - rows).iter().map(|half| dialable[*half]).sum();
         }
         // Starting from one row, keep splitting while both halves have enough dialable members.
-        let joined = |row: usize| {
+        let find_merged_row = |row: usize| {
             let mut rows = 1;
-            while rows < count && parts(rows, row % rows).iter().all(|part| dialable[*part] >= DIALABLE_MIN) {
+            while rows < count && halves(rows, row % rows).iter().all(|half| dialable[*half] >= DIALABLE_MIN)
+            {
                 rows *= 2;
             }
             (row % rows) as u16
         };
-        let joined: Vec<u16> = (0..count).map(joined).collect();
-        let is_whole = joined.iter().zip(0..).all(|(joined, row)| *joined == row);
-        Self { rows, joined: if is_whole { Vec::new() } else { joined } }
+        let merged_into: Vec<u16> = (0..count).map(find_merged_row).collect();
+        let is_unmerged = merged_into.iter().zip(0..).all(|(target, row)| *target == row);
+        Self { rows, merged_into: if is_unmerged { Vec::new() } else { merged_into } }
     }
 
     /// The row of a peer, after merging.
@@ -98,7 +103,7 @@ impl Grid {
 
     /// The row that this one is merged into, or itself.
     pub(crate) fn joined(&self, row: u32) -> u32 {
-        self.joined.get(row as usize).map_or(row, |joined| u32::from(*joined))
+        self.merged_into.get(row as usize).map_or(row, |target| u32::from(*target))
     }
 
     /// Number of rows after merging.
@@ -116,7 +121,8 @@ pub fn row(peer: &PeerId, rows: u32) -> u32 {
 /// links to other rows.
 pub(crate) fn links_expected(peers: usize, rows: u32) -> usize {
     let rows = rows.max(1) as usize;
-    // The factor 2 counts the links that this peer dials and those that it accepts.
+    // The factor 2 counts the links that this peer dials and those that it accepts. The factor 3/4 is an
+    // estimate: a peer dials only the links that its accepted ones leave missing.
     peers / rows + 2 * LINKS_PER_ROW * (rows - 1) * 3 / 4
 }
 
@@ -126,10 +132,10 @@ pub fn rank(tx: &TxId, peer: &PeerId) -> u64 {
     mix(tx.prefix() ^ peer.prefix().rotate_left(32))
 }
 
-/// Number of heads for a transaction in a row, averaging `mean` over rows. Depends only on ids, so every peer
-/// can recompute it.
+/// The number of heads for a transaction in a row: `mean` rounded up or down. With a `mean` of 1.3, three
+/// rows in ten get two heads. It depends only on ids, so every peer can recompute it.
 pub(crate) fn heads(tx: &TxId, row: u32, mean: f64) -> usize {
-    // 53 bits fill a double's mantissa.
+    // A pseudo-random number from 0 to 1. 53 bits fill a double's mantissa.
     let lot = (mix(tx.prefix() ^ u64::from(row).rotate_left(48)) >> 11) as f64 / (1_u64 << 53) as f64;
     mean.floor() as usize + usize::from(lot < mean.fract())
 }
@@ -177,17 +183,17 @@ impl LinkRows<'_> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Tally {
     links: Vec<usize>,
-    has_hidden: Vec<bool>,
+    has_undialable: Vec<bool>,
 }
 
 impl Tally {
     pub(crate) fn new(rows: LinkRows<'_>) -> Self {
-        Self { links: vec![0; rows.len()], has_hidden: vec![false; rows.len()] }
+        Self { links: vec![0; rows.len()], has_undialable: vec![false; rows.len()] }
     }
 
     pub(crate) fn add(&mut self, row: u32, is_dialable: bool) {
-        let counts = is_dialable || !std::mem::replace(&mut self.has_hidden[row as usize], true);
-        self.links[row as usize] += usize::from(counts);
+        let is_counted = is_dialable || !std::mem::replace(&mut self.has_undialable[row as usize], true);
+        self.links[row as usize] += usize::from(is_counted);
     }
 
     /// Number of links still needed into a row other than this peer's.
@@ -202,27 +208,27 @@ impl Tally {
 pub(crate) struct Picker<'a> {
     me: PeerId,
     grid: &'a Grid,
-    own: u32,
+    own_row: u32,
     in_own_row: Vec<PeerId>,
     /// Links that are up or being opened.
     linked: &'a Tally,
-    /// By row: the preferred candidates, the best first.
+    /// By row: the preferred candidates, each with its `preference`, the best first.
     best: Vec<[Option<(u64, PeerId)>; LINKS_PER_ROW]>,
 }
 
 impl<'a> Picker<'a> {
-    /// `linked`: peers that are linked or being dialled.
     pub(crate) fn new(me: PeerId, grid: &'a Grid, linked: &'a Tally) -> Self {
         let best = vec![[None; LINKS_PER_ROW]; linked.links.len()];
-        Self { me, grid, own: grid.row(&me), in_own_row: Vec::new(), linked, best }
+        Self { me, grid, own_row: grid.row(&me), in_own_row: Vec::new(), linked, best }
     }
 
     /// Offers a peer that may be dialled. `row` is its index in [`LinkRows`].
     pub(crate) fn candidate(&mut self, peer: &PeerId, row: u32) {
-        if row == self.own {
+        if row == self.own_row {
             self.in_own_row.push(*peer);
             return;
         }
+        // An insertion sort: each displaced candidate moves one slot down, and the worst drops out.
         let mut new = Some((preference(&self.me, peer), *peer));
         for slot in &mut self.best[row as usize] {
             if slot.is_none() || new.is_some_and(|new| slot.is_some_and(|old| new < old)) {

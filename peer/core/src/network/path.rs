@@ -66,10 +66,9 @@ impl LocalAddress {
 /// One side of a simultaneous open of TCP (RFC 9293 § 3.5).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Punch {
-    /// At the client, answered by `LinkUp` or `DialFailed`. The server's link counts as accepted, and its
-    /// failure need not be reported.
+    /// At the side with `is_client`, the driver answers with `LinkUp` or `DialFailed`. At the other side the
+    /// link counts as accepted, and a failure need not be reported.
     pub op: OpId,
-    /// The peer that is expected at the other end.
     pub peer: PeerId,
     /// The local address to connect from.
     pub from: SocketAddr,
@@ -95,10 +94,10 @@ pub struct PunchedPath {
     pub last_seen: WallTime,
 }
 
-/// A short connection to a linked peer, to learn from which address that peer sees it come.
+/// A short connection to a linked peer over the address family (IPv4 or IPv6) that the link does not use.
+/// From it, this peer learns its public address in that family.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FamilyProbe {
-    /// The peer that has to answer.
     pub peer: PeerId,
     /// Where it may be dialled, best first.
     pub addresses: Vec<Address>,

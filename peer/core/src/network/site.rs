@@ -11,14 +11,14 @@ use std::collections::BTreeMap;
 use crate::sha256::sha256;
 use crate::types::{Address, PeerId};
 
-/// The most sites. Beyond it, and beyond twice the square root of the number of peers, an origin would have
-/// more links and pushes than in a grid.
+/// The most sites. The limit is lower in a small network: twice the square root of the number of peers. With
+/// more sites, an origin would have more links and pushes than in a single grid.
 pub const SITES_MAX: usize = 256;
 /// A network of any size may have this many sites, because even a small network has that many links.
 const SITES_ALLOWED_MIN: usize = 8;
 /// If more than a tenth of all peers are in sites whose peers cannot dial each other, one grid serves better.
 /// Guess.
-const UNLINKED_SHARE_MAX: usize = 10;
+const UNLINKED_SHARE_DIVISOR: usize = 10;
 
 /// Identifies a site. The default is the *pool*: the peers without a site, and those of the smallest sites if
 /// there are too many.
@@ -118,13 +118,13 @@ pub(crate) struct Seniority {
 }
 
 impl Sites {
-    /// A network with one grid.
     pub(crate) fn single(location: Location) -> Self {
         Self { location, ..Self::default() }
     }
 
-    /// Derives the sites from `claimed`: those that all members claim, this peer included. The network keeps
-    /// one grid unless sites save copies, or some peers can be dialled only inside their cluster.
+    /// Derives the sites from `claimed`, which has every site that a record names, this peer's included. The
+    /// network is *split* into sites if that saves copies of transactions, or if some peers can be dialled
+    /// only inside their Kubernetes cluster. Otherwise it keeps one grid.
     pub(crate) fn new(claimed: &BTreeMap<SiteId, Site>, location: Location) -> Self {
         let peers: usize = claimed.values().map(|site| site.members).sum();
         let allowed = (2 * peers.isqrt()).clamp(SITES_ALLOWED_MIN, SITES_MAX);
@@ -139,12 +139,14 @@ impl Sites {
             let must_stay = site.exposed < site.dialable && claimed.len() <= SITES_MAX;
             if site.id == pool.id || is_small && !must_stay { pool.add(site) } else { all.push(*site) }
         }
+        // The pool has the lowest id, so it goes first.
         all.splice(..0, Some(pool).filter(|pool| pool.members > 0));
         let unlinked: usize = all.iter().filter(|site| site.is_unlinked()).map(|site| site.members).sum();
-        let saves_copies = all.iter().any(|site| site.members > 1) && unlinked * UNLINKED_SHARE_MAX <= peers;
+        let saves_copies =
+            all.iter().any(|site| site.members > 1) && unlinked * UNLINKED_SHARE_DIVISOR <= peers;
         // One grid would wait for links to peers that only their own cluster can dial.
-        let has_hidden = all.iter().any(|site| site.exposed < site.dialable);
-        if all.len() < 2 || !(saves_copies || has_hidden) {
+        let has_cluster_only = all.iter().any(|site| site.exposed < site.dialable);
+        if all.len() < 2 || !(saves_copies || has_cluster_only) {
             return Self::single(location);
         }
         let own = all.binary_search_by_key(&location.site, |site| site.id).unwrap_or_default();
@@ -184,8 +186,8 @@ impl Sites {
         self.foreign_index(location.site).is_some()
     }
 
-    /// Whether this peer can expect to dial a peer: that has an address, and one for other sites if it is in
-    /// another.
+    /// Whether this peer can expect to dial a peer. Within its own site any address will do. A peer of
+    /// another site must be exposed.
     pub(crate) fn can_dial(&self, location: Location, has_address: bool) -> bool {
         location.is_exposed || has_address && !self.is_foreign(location)
     }
@@ -207,15 +209,15 @@ impl Sites {
         self.own == other.own && self.all.iter().map(shape).eq(other.all.iter().map(shape))
     }
 
-    /// One of the sites that can be dialled, chosen by a number.
+    /// One of the sites that have an exposed peer, chosen by `lot` modulo their number.
     pub(crate) fn exposed_site(&self, lot: u64) -> Option<&Site> {
         let mut exposed = self.all.iter().filter(|site| site.exposed > 0);
         let count = exposed.clone().count() as u64;
         exposed.nth(lot.checked_rem(count)? as usize)
     }
 
-    /// A member's addresses in the order in which this peer tries them. None is left out: a site is only a
-    /// claim, and clusters may share their names.
+    /// A member's addresses in the order in which this peer tries them. Cluster names of another site come
+    /// last, but are still tried: a site is only a claim, and clusters may share their names.
     pub(crate) fn rank_addresses<'a>(
         &self,
         location: Location,

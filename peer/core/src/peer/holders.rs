@@ -1,10 +1,10 @@
-//! `HolderTracker`: follows the facts that decide whose copies of this peer's transactions count as a
-//! delivery. It learns them from links and from records. The main facts are how long another peer keeps
-//! transactions, whether it is on this peer's LAN, and on which node (machine) it runs.
+//! `HolderTracker`: keeps the facts that decide which peers are destinations, whose copy takes a transaction
+//! out of this peer's outbox. The main facts are how long a peer keeps transactions, whether it is on this
+//! peer's LAN, and on which node (machine) it runs. They come from links and from records.
 //!
-//! Each link has the facts about its remote peer. The `HolderTable` remembers the holders that this peer must
-//! wait for even while they are away. It forgets a holder that leaves the network, is removed, or is banned
-//! by the administrator.
+//! Each link has these facts in `Session::holder`. The `HolderTable` (`ctx.holders`) remembers the holders
+//! that this peer must wait for even while they are away. It forgets a holder that leaves the network, is
+//! removed, or is banned by the administrator.
 
 use super::Peer;
 use crate::context::Context;
@@ -68,8 +68,8 @@ impl<'a> HolderTracker<'a> {
             holder.is_uplink = false;
         } else if session.transport != TransportKind::Relayed {
             holder.distance = Distance::Outside;
-            // A peer that was dialled over an ordinary link stays an uplink until it is met on the LAN, even
-            // if it dials the next link.
+            // An uplink is a peer outside the LAN that this peer has dialled, without a relay or a shortcut.
+            // It stays one until it is met on the LAN, even if it dials the next link.
             holder.is_uplink |= session.dialled && session.is_ordinary();
         }
         self.store(peer, holder);
@@ -97,8 +97,8 @@ impl<'a> HolderTracker<'a> {
 
     /// Handles a change of a private register, whose new members may keep it for longer than this peer.
     pub(super) fn register_changed(&mut self, id: RegisterId) {
-        let is_shortened = self.ctx.config.retention.private_age.is_some();
-        let Some(register) = self.ctx.registers.get(&id).filter(|_| is_shortened) else { return };
+        let limits_private_age = self.ctx.config.retention.private_age.is_some();
+        let Some(register) = self.ctx.registers.get(&id).filter(|_| limits_private_age) else { return };
         let me = self.ctx.me;
         let members: Vec<PeerId> = register.members.iter().copied().filter(|peer| *peer != me).collect();
         let directory = &self.membership.directory;
@@ -111,6 +111,7 @@ impl<'a> HolderTracker<'a> {
         }
     }
 
+    /// Stores the facts that a record gives about its peer, if they are new and may matter.
     fn apply_record(&mut self, peer: PeerId, record: &Record) {
         let session = self.links.active_link_to(&peer);
         let known = session.map(|session| &session.holder).or_else(|| self.ctx.holders.get(&peer));
@@ -146,6 +147,7 @@ impl<'a> HolderTracker<'a> {
         }
     }
 
+    /// Updates the facts in the table and on the link. Checks the outbox if the holder has stopped draining.
     fn store(&mut self, peer: PeerId, holder: KnownHolder) {
         if !is_shut_out(&peer, self.trust, self.membership)
             && self.ctx.holders.update(peer, &holder, &self.ctx.registers)
@@ -191,7 +193,7 @@ fn is_on_lan(session: &Session, ctx: &Context) -> bool {
         || session.is_ordinary() && session.ends.is_some_and(|ends| is_on_link(ends.remote.ip()))
 }
 
-/// A ban that this peer has imposed by itself ends soon, so the banned peer is still awaited.
+/// Whether a peer is removed, revoked or banned. A ban for evidence ends soon, so it does not count.
 fn is_shut_out(peer: &PeerId, trust: &Trust, membership: &Membership) -> bool {
     membership.connector.is_shut_out(peer)
         && trust.bans.of(peer).is_none_or(|ban| ban.by != BannedBy::Evidence)

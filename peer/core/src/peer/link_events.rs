@@ -84,7 +84,7 @@ pub(super) fn receive_hello(local: &mut Peer, link: LinkId, peer: PeerId, hello:
         dissemination.seen.end_refusal(&id);
     }
     local.trust.quarantine.drop_misdated_of(peer, ctx);
-    // Before the first round, so that the remote peer knows this peer's hubs when it finds differences.
+    // Update the hubs before the first round, so that the remote peer knows them when it finds differences.
     if hubs::has_thin_line(ctx) {
         hubs::update(links, ctx);
     }
@@ -135,6 +135,7 @@ pub(super) fn check_liveness(local: &mut Peer, due: Time) {
     }
 }
 
+/// Handles a jump of the wall clock, as after the machine has slept or its date was set.
 pub(super) fn handle_clock_jump(local: &mut Peer) {
     let Peer { context: ctx, links, membership, dissemination, .. } = local;
     let now = ctx.now;
@@ -142,7 +143,8 @@ pub(super) fn handle_clock_jump(local: &mut Peer) {
     if dissemination.intake.next_release().is_some() {
         ctx.wake_at(Timer::HeldBack, now.time);
     }
-    // Either the clock is ahead now, or the machine has slept. Only a new pong shows which date is right.
+    // A linked peer's time seems far behind. Either this peer's clock is ahead now, or the machine has slept.
+    // Only a new pong shows which, so submissions wait for one.
     if links.clocks(now).is_any_far_behind() {
         ctx.clock.await_time();
         let members = membership.directory.checksum();

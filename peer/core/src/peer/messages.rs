@@ -84,7 +84,6 @@ fn dispatch(local: &mut Peer, link: LinkId, peer: PeerId, sequence: u64, message
                 membership.receive_record(ReceivedRecord { record, from: peer, source }, ctx);
             }
         }
-        // The sender reports peers that it could not reach.
         Message::Missed { peers } => membership.receive_missing(link, &peers, links, ctx),
         Message::Traversal(message) => {
             local.traversal.receive(
@@ -167,9 +166,7 @@ fn dispatch(local: &mut Peer, link: LinkId, peer: PeerId, sequence: u64, message
         }
         Message::WitnessedDeclarations { declarations } => {
             local.submissions.permissions.note_offers(&declarations, ctx);
-            // `true`: the sender is a witness. It says that the declarations were stored before any removal
-            // of their signer was known. That matters because the signer may have been removed as an owner
-            // since.
+            // `true`: the sender says that it is a witness, which counts if the signer was removed since.
             registers.receive(link, declarations, true, links, ctx);
         }
         Message::Ack | Message::Unknown => {}

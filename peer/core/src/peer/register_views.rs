@@ -41,6 +41,7 @@ impl<'a> RegisterViews<'a> {
     pub(super) fn counts(&self) -> RegisterCounts {
         let links = self.links;
         let table = &self.ctx.registers;
+        // The registers that a linked member refuses.
         let not_shared: BTreeSet<&RegisterId> = links
             .active()
             .flat_map(|session| {
@@ -62,9 +63,8 @@ impl<'a> RegisterViews<'a> {
                 counts.single_holder += usize::from(is_alone);
                 counts.unlinked +=
                     usize::from(!is_alone && !register.members.iter().any(|peer| links.is_linked(peer)));
-                if !register.is_of_operator
-                    || trust_domain_of(&register.name) != trust_domain_of(&self.ctx.uri)
-                {
+                let is_own_domain = trust_domain_of(&register.name) == trust_domain_of(&self.ctx.uri);
+                if !register.is_of_operator || !is_own_domain {
                     // Not a count: a checksum of the held registers that this peer's own operator has not
                     // founded.
                     counts.foreign_digest ^= u128::from_be_bytes(id.0);
@@ -84,7 +84,7 @@ impl<'a> RegisterViews<'a> {
         let none = RegisterErasures::default();
         let known = ctx.erasures.get(&id).unwrap_or(&none);
         let marks = known.marks_in_order();
-        let member = |uri: &str| {
+        let view_member = |uri: &str| {
             let peer = PeerId::of_uri(uri);
             let is_away =
                 !links.is_linked(&peer) && peer != ctx.me && membership.directory.uri_of(&peer).is_none();
@@ -93,12 +93,13 @@ impl<'a> RegisterViews<'a> {
         };
         let declaration = register.declaration();
         let may_keep_bodies = |uri: &&str| {
-            declaration.changes(uri, Role::Member).last().is_some_and(|change| !change.is_grant)
-                && known.count_confirmed(&PeerId::of_uri(uri), &marks) < marks.len()
+            let was_removed =
+                declaration.changes(uri, Role::Member).last().is_some_and(|change| !change.is_grant);
+            was_removed && known.count_confirmed(&PeerId::of_uri(uri), &marks) < marks.len()
         };
         ErasuresView {
             erasures: marks.iter().map(|mark| known.by_mark[mark].clone()).collect(),
-            members: declaration.with_role(Role::Member).map(member).collect(),
+            members: declaration.with_role(Role::Member).map(view_member).collect(),
             former_members: declaration.peers().filter(may_keep_bodies).map(str::to_owned).collect(),
         }
     }
@@ -114,6 +115,7 @@ impl<'a> RegisterViews<'a> {
         };
         let is_present = |peer: PeerId| peer == ctx.me || membership.directory.uri_of(&peer).is_some();
         let has_left = |peer: &PeerId| *peer != ctx.me && ctx.erasures.confirmation_of(&id, peer).has_left();
+        // Whether a member's own retention is shorter than the one that the register declares.
         let keeps_less = |peer: &PeerId| {
             let linked = links.active_link_to(peer).map(|session| &session.holder);
             let announced = linked.or_else(|| ctx.holders.get(peer)).and_then(|holder| holder.keeping);

@@ -3,7 +3,8 @@
 //! An idle peer skips most periodic rounds, because the answers to its pings show equal digests of the stored
 //! transactions (`sync/agreement.rs`).
 //!
-//! A sweep gets past transactions that one peer refuses, which would otherwise fill every round.
+//! `start_periodic`, `compare_register` and `replace_damaged` queue rounds. `advance` opens the queued
+//! rounds, and passes those that have ended to `apply_result`.
 
 use super::Peer;
 use crate::context::Context;
@@ -35,10 +36,9 @@ impl<'a> Rounds<'a> {
     /// Queues the periodic rounds, and schedules the next ones.
     pub(super) fn start_periodic(&mut self) {
         let Self { sync, dissemination, durability, links, ctx, .. } = self;
-        // Equal digests in pongs let a round of reconciliation be skipped. But only a round shows that this
-        // peer has caught up, or that another peer holds the transactions in the outbox. `is_deferring`: this
-        // peer expects missing transactions from its own site, and needs rounds to get them. A failed store
-        // is probed after a round.
+        // Equal digests in pongs let a round be skipped. But only a round shows that this peer has caught up,
+        // or that another peer holds the transactions in the outbox. Rounds also bring the transactions that
+        // this peer expects from its own site (`is_deferring`), and trigger the test of a failed store.
         let is_needed = !sync.catch_up.is_caught_up
             || durability.outbox.can_be_confirmed()
             || sync.crossing.is_deferring()
@@ -55,8 +55,9 @@ impl<'a> Rounds<'a> {
             && !dissemination.misses.is_lossy()
             && !dissemination.seen.has_refused();
         for (peer, is_skipped) in sync.enqueue_periodic_private(may_skip, links, ctx) {
-            // A digest also starts the comparison of erasures.
-            if !is_skipped || ctx.erasures.iter().next().is_some() {
+            // A digest starts the comparison of declarations, and also that of erasures.
+            let has_erasures = ctx.erasures.iter().next().is_some();
+            if !is_skipped || has_erasures {
                 registers::send_digest(&peer, links, ctx);
             }
         }
@@ -111,8 +112,7 @@ impl<'a> Rounds<'a> {
                     ctx,
                 );
             } else if round.ends_sweep() {
-                // Outbox transactions below the remote peer's floor need a new date before that peer accepts
-                // them.
+                // The remote peer accepts outbox transactions below its floor only once they are republished.
                 durability.note_floor(&round.peer, round.scope, round.floor, links, ctx);
             }
             // The round has found nothing to fetch, so no write would show that a failed store works again.

@@ -19,12 +19,12 @@ use crate::membership::SignReason;
 use crate::message::Message;
 use crate::types::{OpId, PeerId};
 
-/// Starts or updates a drain. `leaving`: other peers that leave too. `leave`: the other peers are told to
-/// forget this one afterwards.
-pub(super) fn begin_drain(local: &mut Peer, leaving: Vec<PeerId>, leave: bool) {
+/// Starts or updates a drain. `also_leaving` are other peers that leave too, and so do not count as holders.
+/// With `then_leave`, this peer leaves once the drain is done.
+pub(super) fn begin_drain(local: &mut Peer, also_leaving: Vec<PeerId>, then_leave: bool) {
     let Peer { context: ctx, links, membership, durability, .. } = local;
     let is_new = !ctx.lifecycle.is_draining;
-    durability.drain(leaving, leave, ctx);
+    durability.drain(also_leaving, then_leave, ctx);
     membership.note_state(links, ctx);
     if is_new && ctx.lifecycle.phase == Phase::Running {
         membership.sign_record(SignReason::Update, ctx);
@@ -36,7 +36,7 @@ pub(super) fn record_signed(local: &mut Peer, op: OpId, record: Option<Arc<Signe
     let Peer { context: ctx, links, membership, .. } = local;
     let was_draining = membership.directory.own().is_some_and(|own| own.record.is_draining());
     if let Some(signed) = record.as_ref().filter(|signed| signed.record.is_draining() != was_draining) {
-        // Gossip would reach some of the linked peers only later.
+        // The drain has begun or ended. Tell all linked peers at once: gossip would reach some only later.
         for (_, link) in links.active_links().to_vec() {
             let message = Message::Records { records: vec![signed.clone()], news: true, routed: false };
             links.send(link, SendPriority::Control, message, ctx);
@@ -54,7 +54,8 @@ pub(super) fn continue_drain(local: &mut Peer) {
     let Peer { context: ctx, links, membership, durability, submissions, .. } = local;
     let keeping = membership.directory.own().and_then(|own| own.record.keeping);
     let is_announced = keeping.is_none_or(|keeping| keeping.is_draining);
-    if durability.continue_drain(is_announced && submissions.waiting.len() == 0, ctx) {
+    let may_begin = is_announced && submissions.waiting.len() == 0;
+    if durability.continue_drain(may_begin, ctx) {
         ctx.lifecycle.has_left = true;
         ctx.lifecycle.phase = Phase::Leaving;
         membership.sign_record(SignReason::Leaving, ctx);

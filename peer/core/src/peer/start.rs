@@ -37,9 +37,7 @@ pub struct Start {
     pub floor: WallTime,
     /// Bans that are configured, and those kept from earlier runs.
     pub bans: Vec<Ban>,
-    /// The private registers in the store.
     pub registers: Vec<StoredRegister>,
-    /// The stored erasures.
     pub erasures: StoredErasures,
     /// When [`Input::AcceptExpired`](crate::Input::AcceptExpired) last came. Transactions that expired before
     /// that time, under an earlier retention, are accepted again.

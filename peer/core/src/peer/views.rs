@@ -96,7 +96,7 @@ impl Views<'_> {
 
     /// The origins of which earlier transactions are on their way, so that subscribers keep waiting for them.
     pub fn awaited_origins(&self, now: Now) -> BTreeSet<PeerId> {
-        // What a full disk has refused comes again once there is room.
+        // What a full disk has refused comes again once there is room, so all linked peers are awaited.
         let refused = self.peer.context.is_disk_full().then(|| self.peer.links.active());
         self.peer
             .sync
@@ -136,11 +136,11 @@ impl Views<'_> {
         self.peer.links.active_link_to(peer).is_some_and(|session| !session.is_restricted)
     }
 
-    /// Whether all members of a private register are known to be inside this peer's failure domain. A member
-    /// without a link is not, because it may return in another site or zone.
+    /// Whether all members of a private register are known to be inside this peer's failure domain, such as
+    /// its site. A member without a link counts as outside, because it may return in another site or zone.
     pub fn is_confined(&self, register: &str, domain: FailureDomain) -> bool {
         let Peer { context: ctx, links, membership, .. } = self.peer;
-        // A peer's site and zone come with its record. Without the record, `apart` says nothing.
+        // `apart` has the failure domains in which the peer differs, but only if its record is known.
         let is_inside = |peer: &PeerId| {
             *peer == ctx.me
                 || links.active_link_to(peer).is_some_and(|session| !session.apart.contains(domain))
@@ -149,7 +149,7 @@ impl Views<'_> {
         ctx.registers.named(register).is_some_and(|(_, register)| register.members.iter().all(is_inside))
     }
 
-    /// The series of sequence numbers that this peer holds with a retention.
+    /// The retention of each series of sequence numbers that this peer does not keep for ever.
     pub fn retentions(&self) -> BTreeMap<Series, SeriesRetention> {
         let config = &self.peer.context.config;
         let mut retentions = BTreeMap::new();
@@ -238,8 +238,8 @@ impl Views<'_> {
     /// Whether this peer has transactions that no other peer is known to hold, and a link to a peer with
     /// durable storage.
     pub fn can_hand_over(&self) -> bool {
-        let mut keepers = self.peer.links.active().filter(|session| session.capabilities.keeps);
-        keepers.any(|session| {
+        let mut storing = self.peer.links.active().filter(|session| session.capabilities.keeps);
+        storing.any(|session| {
             self.peer.submissions.waiting.len() > 0
                 || self.peer.durability.outbox.has_any_for(&session.peer.id, &self.peer.context)
         })

@@ -92,8 +92,7 @@ impl Outgoing {
             let message = Message::RegisterDeclarations { declarations: Vec::new(), wanted, refused };
             links.send(link, SendPriority::Control, message, ctx);
         }
-        // A declaration is witnessed if a member other than its signer stored it before learning of any
-        // removal of the signer. The receiver must know that, so such declarations get their own frames.
+        // The receiver must know which declarations have a witness, so those get their own frames.
         let is_witnessed = |kept: &KeptDeclaration| kept.basis == Basis::Witnessed;
         let runs = declarations.chunk_by(|kept, next| is_witnessed(kept) == is_witnessed(next));
         for frame in runs.flat_map(|run| split_into_frames(run, |kept| bytes_of(kept))) {
@@ -163,7 +162,7 @@ pub(super) fn notify_if_removed(
 }
 
 /// The registers that are shared with the remote peer of a link, with their digests.
-fn entries(link: LinkId, links: &Links, ctx: &Context) -> Vec<(RegisterId, u64)> {
+fn list_digests(link: LinkId, links: &Links, ctx: &Context) -> Vec<(RegisterId, u64)> {
     let shared = links.get(link).map_or_default(|session| session.shared_registers(ctx));
     shared.into_iter().filter_map(|id| Some((id, ctx.registers.get(&id)?.digest))).collect()
 }
@@ -175,7 +174,7 @@ fn sums(entries: &[(RegisterId, u64)], parts: usize) -> Vec<u64> {
 /// Asks a linked peer to compare declarations, if the two share a register.
 pub(crate) fn send_digest(peer: &PeerId, links: &mut Links, ctx: &mut Context) {
     let Some(link) = links.active_link_to(peer).map(|session| session.link) else { return };
-    let entries = entries(link, links, ctx);
+    let entries = list_digests(link, links, ctx);
     if !entries.is_empty() {
         let parts = count_parts(entries.len(), REGISTERS_PER_SUM, REGISTER_SUMS_MAX);
         links.send(link, SendPriority::Control, Message::RegisterDigest { sums: sums(&entries, parts) }, ctx);
@@ -222,12 +221,13 @@ pub(crate) fn request_untrusted(links: &mut Links, ctx: &mut Context) {
 /// shared registers do not fit into one frame, the list begins at a random differing part, so that a
 /// permanent difference does not hide the others.
 pub(crate) fn answer_digest(link: LinkId, theirs: &[u64], links: &mut Links, ctx: &mut Context) {
-    let mut entries = entries(link, links, ctx);
+    let mut entries = list_digests(link, links, ctx);
     let differing = find_differing(&sums(&entries, theirs.len()), theirs);
     let (Some(first), Some(last)) = (differing.first(), differing.last()) else { return };
     let from = if entries.len() > REGISTERS_PER_FRAME_MAX { differing.choose(&mut ctx.rng) } else { None };
     let mut lowest = RegisterId::MIN;
     let mut highest = RegisterId::MAX;
+    // A part is a range of values of the first byte.
     lowest.0[0] = *from.unwrap_or(first).start();
     highest.0[0] = *last.end();
     entries.retain(|(id, _)| (lowest..=highest).contains(id));
@@ -252,15 +252,16 @@ pub(crate) fn answer_list(
         session.registers.refused.remove(id);
     }
     theirs.sort_unstable();
-    let ours = entries(link, links, ctx);
-    let lacked = ours.iter().filter(|entry| ids.contains(&entry.0) && theirs.binary_search(entry).is_err());
+    let ours = list_digests(link, links, ctx);
+    let lacked_there =
+        ours.iter().filter(|entry| ids.contains(&entry.0) && theirs.binary_search(entry).is_err());
     let Some(session) = links.get(link) else { return };
-    let mut answer = Outgoing::with_declarations_of(lacked.map(|(id, _)| *id), session, ctx);
-    let other: Vec<RegisterId> =
+    let mut answer = Outgoing::with_declarations_of(lacked_there.map(|(id, _)| *id), session, ctx);
+    let lacked_here: Vec<RegisterId> =
         theirs.iter().filter(|entry| ours.binary_search(entry).is_err()).map(|(id, _)| *id).collect();
-    answer.wanted = other.iter().copied().take(ANSWER_REGISTERS_MAX).collect();
+    answer.wanted = lacked_here.iter().copied().take(ANSWER_REGISTERS_MAX).collect();
     answer.send(link, links, ctx);
-    notify_if_removed(link, other, links, ctx);
+    notify_if_removed(link, lacked_here, links, ctx);
 }
 
 /// Tells the remote peer of a link that it is not a member, in the cases where the usual notice of

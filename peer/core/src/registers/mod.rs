@@ -8,9 +8,8 @@
 //! into the table. A *digest* is a short hash of declarations, by which two members find out whether they
 //! differ.
 //!
-//! An owner that was removed could go on signing declarations. So it matters whether the sender is a
-//! *witness*: a member other than the signer that stored the declaration before it learnt of the signer's
-//! removal. The removals in a witnessed declaration apply for good.
+//! An owner that was removed could go on signing declarations. So it matters whether the sender is a witness
+//! of the declaration. The removals in a witnessed declaration apply for good.
 
 mod exchange;
 mod reports;
@@ -74,9 +73,9 @@ impl DeclarationSource {
         }
     }
 
-    /// Returns the provenance (on whose word it is accepted) under which a declaration from this source is
-    /// admitted, and the check that its signer's certificate must pass. `known`: this peer's merged
-    /// declaration of the register, if any.
+    /// Returns on whose word a declaration from this source is admitted, and the most lenient state that its
+    /// signer's certificate may have: `Current`, `Superseded` or even `Revoked`. `known` is this peer's
+    /// merged declaration of the register, if any.
     fn admission_rules(
         self,
         signed: &SignedDeclaration,
@@ -207,6 +206,7 @@ impl Registers {
                     exchange::refuse_without_notice(link, declaration, links, ctx);
                 }
             }
+            // The link has ended, or too many declarations are pending: see `PENDING_MAX`.
             DeclarationSource::Link { link, .. }
                 if links
                     .get(link)
@@ -289,7 +289,8 @@ impl Registers {
             self.held_back.entry(id).or_default().extend(admitted.removed);
         } else {
             // A change is urgent if a local caller has made it, or if it removes a member.
-            self.spread(id, token.is_some() || !admitted.removed.is_empty(), &admitted.removed, links, ctx);
+            let is_urgent = token.is_some() || !admitted.removed.is_empty();
+            self.spread(id, is_urgent, &admitted.removed, links, ctx);
         }
     }
 

@@ -1,8 +1,8 @@
 //! Watches for a *rival*: another process that runs under this peer's own identity.
 //!
 //! The incarnation in a record is about the wall time at which its process started. The record's `sequence`
-//! is the wall time of its signature. Other peers prefer the higher incarnation, and supersede their links to
-//! the lower one (`superseded_links.rs`).
+//! is the wall time of its signature. Other peers prefer the higher incarnation, and *supersede* (close)
+//! their links to the process with the lower one (`superseded_links.rs`).
 //!
 //! A record with this peer's identity and another incarnation may be left from this peer's previous start.
 //! There are three cases:
@@ -82,10 +82,9 @@ impl RivalWatch {
     /// process runs.
     pub(crate) fn choose_incarnation(&mut self, leaving: bool, ctx: &Context) -> u64 {
         let now = ctx.now.time;
-        let until = self.rival_ends_at(ctx.incarnation);
-        let last = self.last_superseded;
-        let is_superseded = last.is_some_and(|at| now.since(at) < SUPERSEDED_TIMEOUT);
-        if until.is_some_and(|until| leaving || until <= now && !is_superseded) {
+        let is_superseded = self.last_superseded.is_some_and(|at| now.since(at) < SUPERSEDED_TIMEOUT);
+        let has_ended = |ends_at: Time| ends_at <= now && !is_superseded;
+        if self.rival_ends_at(ctx.incarnation).is_some_and(|ends_at| leaving || has_ended(ends_at)) {
             self.overtake_rival();
         }
         self.advertised_incarnation(ctx.incarnation)
@@ -148,8 +147,8 @@ impl RivalWatch {
     /// incarnation.
     fn rival_ends_at(&self, mine: u64) -> Option<Time> {
         let advertised = self.advertised_incarnation(mine);
-        let later = |rival: &&Rival| !rival.runs && rival.record.record.incarnation > advertised;
-        self.rival.as_ref().filter(later).map(|rival| rival.at + RIVAL_TIMEOUT)
+        let is_unproven_later = |rival: &&Rival| !rival.runs && rival.record.record.incarnation > advertised;
+        self.rival.as_ref().filter(is_unproven_later).map(|rival| rival.at + RIVAL_TIMEOUT)
     }
 
     /// The start with the higher incarnation has ended: raises the incarnation in this peer's record above
@@ -205,10 +204,10 @@ impl RivalWatch {
     /// signed well after the start of that process proves it. `signed`: when the current record was signed.
     fn needs_new_record(&self, signed: u64, wall: WallTime) -> bool {
         let Some(rival) = &self.rival else { return false };
-        // A process signs its first record when it begins.
+        // A process signs its first record when it begins, so the lower value estimates its start.
         let Record { incarnation, sequence, .. } = rival.record.record;
-        let from = incarnation.min(sequence).saturating_add(CLOCK_SKEW_MAX_MS);
-        signed <= from && from < wall.as_unix_ms()
+        let proves_after = incarnation.min(sequence).saturating_add(CLOCK_SKEW_MAX_MS);
+        signed <= proves_after && proves_after < wall.as_unix_ms()
     }
 
     /// Forgets an earlier process that has been silent for long. A later one is never forgotten this way:

@@ -1,7 +1,7 @@
 //! Decides when and how to dial one target of `ExtraLinks`.
 //!
-//! A target is dialled at one of its addresses, or through a relay. The two ways alternate. A *stopgap* link
-//! is relayed, or is a shortcut. It is replaced if the target has an address.
+//! A *target* is a peer to which a link outside the grid is wanted. Attempts alternate between its addresses
+//! and relays. A *stopgap* link is relayed, or is a shortcut. It is replaced if the target has an address.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use crate::types::{Address, LinkId, PeerId, Time};
 /// link first. Guess: two WAN handshakes.
 const FIRST_DIAL_DELAY: Duration = Duration::from_millis(1500);
 
-/// A peer to which a link is wanted.
+/// The dial state of one target.
 #[derive(Debug, Default)]
 pub(super) struct Target {
     pub(super) retry: Retry,
@@ -82,9 +82,11 @@ impl Target {
             self.retry.reset();
         }
         // The side that can dial the other goes first; if both or neither can, the lower id does.
-        let goes_first = (addresses.is_empty(), ctx.me) < (ctx.config.advertise.is_empty(), *peer);
+        let can_dial = !addresses.is_empty();
+        let can_be_dialled = !ctx.config.advertise.is_empty();
+        let goes_first = if can_dial == can_be_dialled { ctx.me < *peer } else { can_dial };
         // A grid of one row links all peers, so the grid's own dial gets time to open this link.
-        let is_for_grid = !addresses.is_empty() && directory.link_rows(&ctx.sites).is_single();
+        let is_for_grid = can_dial && directory.link_rows(&ctx.sites).is_single();
         let wait = FIRST_DIAL_DELAY * (u32::from(!goes_first) + u32::from(is_for_grid));
         let missing_since = *self.missing_since.get_or_insert(now);
         missing_since + wait <= now && self.retry.next <= now && !self.is_dialled
@@ -102,8 +104,8 @@ impl Target {
         let attempt = self.retry.failures as usize;
         // Counts the attempts of one kind, each of which takes the next address or relay.
         let turn = if addresses.is_empty() { attempt } else { attempt / 2 };
-        // If the addresses are not expected to work from here (cluster names of another site), a relay is
-        // tried first.
+        // Even attempts are direct, and odd ones relayed. The order is reversed if the addresses are not
+        // expected to work from here (cluster names of another site).
         let is_direct_turn = attempt.is_multiple_of(2) == directory.is_dialable(peer, sites);
         if !addresses.is_empty() && may_dial_directly && (*has_stopgap || is_direct_turn) {
             return Some(Route::Direct(addresses[turn % addresses.len()].clone()));
@@ -112,7 +114,7 @@ impl Target {
             return None;
         }
         let relays = rank_relays(peer, directory, links, sites);
-        // Every second turn goes to the best relay, which may have lacked its link to the target before.
+        // The ranks go 0, 1, 0, 2, ...: the best relay may only have lacked its link to the target before.
         let rank = if turn.is_multiple_of(2) { 0 } else { turn.div_ceil(2) };
         relays.get(rank % relays.len().max(1)).map(|relay| Route::Relayed(relay.link))
     }
@@ -127,8 +129,9 @@ fn rank_relays<'a>(
     links: &'a Links,
     sites: &Sites,
 ) -> Vec<&'a Session> {
-    let serves = |session: &&Session| session.transport != TransportKind::Relayed;
-    let mut relays: Vec<&Session> = links.active().filter(serves).collect();
+    let is_unrelayed = |session: &&Session| session.transport != TransportKind::Relayed;
+    let mut relays: Vec<&Session> = links.active().filter(is_unrelayed).collect();
+    // For a target that cannot be dialled, use only relays with an address, if there are any.
     let any_reachable = relays.iter().any(|relay| relay.reachable);
     relays.retain(|relay| relay.reachable || !any_reachable || directory.is_dialable(peer, sites));
     let row = directory.link_row(peer, sites);

@@ -30,7 +30,6 @@ const ADVERTISED_MAX: usize = 4;
 /// What one remote peer reports about one address of this peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DialBackResult {
-    /// The remote peer.
     pub peer: PeerId,
     /// Its SPIFFE URI, for display.
     pub uri: String,
@@ -74,7 +73,7 @@ pub struct AddressView {
     pub is_advertised: bool,
     /// Peers that connected to it, the latest first.
     pub came_through: Vec<String>,
-    /// How many peers failed to.
+    /// How many peers failed to connect to it.
     pub failed: u32,
     /// The latest error; empty if there is none.
     pub last_error: String,
@@ -90,7 +89,7 @@ struct DialCounts {
 }
 
 #[derive(Debug)]
-struct Received {
+struct DatedResult {
     result: DialBackResult,
     at: Time,
 }
@@ -99,7 +98,7 @@ struct Received {
 #[derive(Debug, Default)]
 pub struct DialBackResults {
     /// The latest result of each peer, so that a peer that lies adds one address at most.
-    results: BTreeMap<PeerId, Received>,
+    results: BTreeMap<PeerId, DatedResult>,
     /// Addresses of this machine.
     interfaces: Vec<IpAddr>,
     /// Peers asked since the last change.
@@ -129,7 +128,7 @@ impl DialBackResults {
         self.next_request = now;
     }
 
-    /// Has the next peer asked soon, because the public address or the router's settings may have changed.
+    /// Brings the next request forward, because the public address or the router's settings may have changed.
     pub fn recheck(&mut self, now: Time) {
         self.next_request = self.next_request.min(now.max(self.last_request + RECHECK_PAUSE));
     }
@@ -166,7 +165,7 @@ impl DialBackResults {
         self.add(result, now);
     }
 
-    /// Records the result of one peer.
+    /// Records one peer's result, which replaces that peer's earlier one.
     pub fn add(&mut self, result: DialBackResult, now: Time) {
         let ip = result.address.ip();
         // A link-local address is useless without its interface. Loopback serves several peers on one
@@ -179,15 +178,14 @@ impl DialBackResults {
             let oldest = self.results.iter().min_by_key(|(_, received)| received.at).map(|(peer, _)| *peer);
             oldest.and_then(|oldest| self.results.remove(&oldest));
         }
-        self.results.insert(result.peer, Received { result, at: now });
+        self.results.insert(result.peer, DatedResult { result, at: now });
     }
 
-    /// The addresses to advertise: global ones first, then those that most peers connected to.
+    /// The addresses to advertise: global ones first, then those that most peers connected to. An address
+    /// counts if at least as many peers connected to it as failed to.
     ///
-    /// An address counts if at least as many peers connected to it as failed to; none does if most peers
-    /// failed to connect anywhere. A private address is advertised beside a global one, for neighbours whose
-    /// router does not route back. It is advertised alone only if most peers see this one at an address of
-    /// its own machine: otherwise there is a NAT, and peers beyond it would dial another machine.
+    /// A private address is advertised beside a global one, for neighbours whose router does not route back
+    /// into the LAN. Behind a NAT it is not advertised alone: outside peers would dial another machine.
     pub fn advertised(&self) -> Vec<SocketAddr> {
         let mut usable: Vec<(bool, Reverse<usize>, SocketAddr)> = self
             .count_by_address()
@@ -200,9 +198,9 @@ impl DialBackResults {
             .collect();
         usable.sort_unstable();
         let connected = self.results.values().filter(|received| received.result.outcome.is_ok()).count();
-        let is_unreachable = connected * 2 < self.results.len()
-            || usable.first().is_some_and(|(is_private, ..)| *is_private) && self.is_behind_nat();
-        if is_unreachable {
+        let have_most_failed = connected * 2 < self.results.len();
+        let has_only_private = usable.first().is_some_and(|(is_private, ..)| *is_private);
+        if have_most_failed || has_only_private && self.is_behind_nat() {
             usable.clear();
         }
         usable.into_iter().take(ADVERTISED_MAX).map(|(_, _, address)| address).collect()
@@ -221,7 +219,7 @@ impl DialBackResults {
     pub fn views(&self, now: Time) -> Vec<AddressView> {
         let advertised = self.advertised();
         let view = |address: SocketAddr| {
-            let mut results: Vec<&Received> =
+            let mut results: Vec<&DatedResult> =
                 self.results.values().filter(|received| received.result.address == address).collect();
             results.sort_by_key(|received| Reverse(received.at));
             let errors = results.iter().filter_map(|received| received.result.outcome.as_ref().err());
@@ -255,8 +253,9 @@ impl DialBackResults {
     /// At least half of the peers see this one at addresses that its machine does not have.
     fn is_behind_nat(&self) -> bool {
         let is_own = |ip: IpAddr| ip.is_loopback() || self.interfaces.contains(&ip.to_canonical());
-        let foreign = self.results.values().filter(|received| !is_own(received.result.address.ip())).count();
-        foreign * 2 >= self.results.len()
+        let translated =
+            self.results.values().filter(|received| !is_own(received.result.address.ip())).count();
+        translated * 2 >= self.results.len()
     }
 }
 

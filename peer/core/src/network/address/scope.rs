@@ -35,10 +35,10 @@ impl AddressScope {
 
     fn of_ipv4(address: Ipv4Addr) -> Option<Self> {
         let [first, second, ..] = address.octets();
-        // "This network" and reserved ranges (RFC 6890).
+        // 0/8 means "this network". From 224/8 on, addresses are multicast or reserved (RFC 6890).
         let is_unusable = first == 0 || first >= 224 || address.is_loopback() || address.is_link_local();
-        let is_shared = first == 100 && (64..128).contains(&second);
-        match (is_unusable, address.is_private() || is_shared) {
+        let is_carrier_grade_nat = first == 100 && (64..128).contains(&second);
+        match (is_unusable, address.is_private() || is_carrier_grade_nat) {
             (true, _) => None,
             (_, true) => Some(Self::Private),
             _ => Some(Self::Global),
