@@ -1,7 +1,5 @@
 //! Opens the folder of a store: reads it, cleans up after a crash, and starts the writer thread and the
 //! maintenance thread. Both a starting peer and the commands `store repair` and `store import` use this.
-//!
-//! The tables and the lookup are opened, and both can be rebuilt from the log.
 
 use std::fs::File;
 use std::sync::Arc;
@@ -97,18 +95,20 @@ pub(crate) fn open_folder(
     keep_returned_segments(&folder, &contents);
 
     let open_segment = contents.open_segment.name;
-    if !listing.segments.contains_key(&open_segment) && (open_segment.number > 1 || findings.needs_snapshot) {
-        // The open segment has no file yet. Write the snapshot before that file is created: otherwise the
-        // next start would take an incomplete end of the previous segment for damage.
+    let has_file = listing.segments.contains_key(&open_segment);
+    let is_new_store = open_segment.number <= 1 && !findings.needs_snapshot;
+    if !has_file && !is_new_store {
+        // Write the snapshot before the open segment's file is created. Otherwise the next start would take
+        // an incomplete end of the previous segment for damage.
         Snapshot::new(open_segment, &contents.state).write(&folder).map_err(failed)?;
         snapshot_segment = open_segment.number;
         findings.needs_snapshot = false;
     }
     let appender = Appender::resume(&folder, &contents, open_bytes).map_err(failed)?;
-    let mut orphans = listing.tables.iter().filter(|name| !listing.segments.contains_key(name));
-    orphans.try_for_each(|name| folder.remove(&name.with_extension(TABLE))).map_err(failed)?;
+    let mut orphaned_tables = listing.tables.iter().filter(|name| !listing.segments.contains_key(name));
+    orphaned_tables.try_for_each(|name| folder.remove(&name.with_extension(TABLE))).map_err(failed)?;
 
-    let shared = share(Arc::clone(&folder), contents, lookup, settings, limits);
+    let shared = build_shared(Arc::clone(&folder), contents, lookup, settings, limits);
     // Note the end of the log in the file `tail`, by which the next start detects a truncated log.
     appender.write_tail(&shared);
     folder.room.note_snapshot_size(listing.snapshot_bytes);
@@ -172,7 +172,7 @@ fn open_lookup(
     catch_up(&lookup, view, u64::MAX, open_segment.name.number, limits, needed).map(|()| lookup)
 }
 
-fn share(
+fn build_shared(
     folder: Arc<Folder>,
     contents: Contents,
     lookup: Lookup,

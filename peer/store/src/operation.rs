@@ -79,7 +79,7 @@ pub(crate) enum WriteOperation {
     DeleteRecord(PeerId),
     /// Appends ready-made records without checking them, such as those of a start, a repair or an import.
     Append(Vec<Record>),
-    /// Closes the current segment of the log for writing, and begins the next.
+    /// Seals the open segment, and begins the next.
     Seal,
 }
 
@@ -142,8 +142,8 @@ pub(crate) enum Outcome {
     /// `ChangeCursor` has changed the cursor, `DeleteCursor` has deleted it, or `TakeBack` has stored the
     /// transaction.
     Applied,
-    /// One of these three operations did not apply: another cursor has taken the name, no such cursor exists,
-    /// or the transaction is no longer wanted.
+    /// `ChangeCursor` has found that another cursor has taken the name, `DeleteCursor` has found no such
+    /// cursor, or `TakeBack` has found that the transaction is no longer wanted.
     Ignored,
     /// The erasure is stored. `had_body`: the store had at least one of the bodies.
     Erased {

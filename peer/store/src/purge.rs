@@ -25,7 +25,8 @@ use crate::shared::Shared;
 /// Part of the name of each file that an import has kept of a damaged old store.
 const DAMAGED_STORE_MARK: &str = ".damaged-";
 
-/// Queues an erasure. If the write fails, the transactions still count as erased while the core retries.
+/// Queues an erasure. `reply` learns whether the store had any of the bodies. If the write fails, the
+/// transactions still count as erased while the core retries.
 pub(crate) fn erase(
     shared: &Arc<Shared>,
     erasure: Arc<SignedErasure>,
@@ -109,8 +110,9 @@ fn may_have_reason(shared: &Shared, segment: FileName, bytes: u64) -> bool {
     let result = scan(&shared.folder, segment, bytes, |scanned| {
         is_found |= match scanned {
             Scanned::Change(Change::MergeReplica(record), _) => {
-                !sorcha_peer_wire::decode_replica(&record.update)
-                    .is_ok_and(|(_, update)| update.parked.with_private_reason().next().is_none())
+                let is_free_of_reasons = sorcha_peer_wire::decode_replica(&record.update)
+                    .is_ok_and(|(_, update)| update.parked.with_private_reason().next().is_none());
+                !is_free_of_reasons
             }
             Scanned::Damage(_) => true,
             _ => false,
@@ -119,9 +121,9 @@ fn may_have_reason(shared: &Shared, segment: FileName, bytes: u64) -> bool {
     is_found || result.is_err()
 }
 
-/// Makes the core purge again if the start has found the reason of an erased transaction on the disk. Older
-/// stores may have such reasons. This resets the confirmation in which this peer (`own`) states that it has
-/// purged the register's erasures, and the core therefore repeats the purge.
+/// Makes the core purge again if the start has found the reason of an erased transaction on the disk, as in
+/// older stores. In its *confirmation*, this peer (`own`) states which erasures of a register it has purged.
+/// Resetting the confirmation to none makes the core repeat the purge.
 pub(crate) fn retract_confirmations(shared: &Shared, own: PeerId, erasures: &mut StoredErasures) {
     let registers = &shared.contents.lock().state.reasons.erased_in;
     for saved in erasures.confirmations.iter_mut().filter(|saved| registers.contains(&saved.register)) {

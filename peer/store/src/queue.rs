@@ -36,7 +36,6 @@ pub(crate) struct Request {
     pub(crate) reply: Option<Reply<Outcome>>,
 }
 
-/// What the writer thread is doing.
 #[derive(Clone, Copy, Default)]
 enum WriterState {
     /// It writes a group, and looks at the queue again afterwards.

@@ -51,12 +51,12 @@ pub(crate) struct Salvaged {
     pub(crate) refusal: Option<StoreFault>,
 }
 
-/// Links each sealed segment that contains missing transactions into `damaged/`, where `salvage` finds them.
-/// This happens when an intact copy of a segment was put back into the store's folder. Without the link,
-/// compaction would delete those transactions.
+/// Handles an intact copy of a damaged segment that an administrator has put back into the store's folder.
+/// The store no longer keeps the missing transactions in that segment, so compaction would delete them. This
+/// links each such segment into `damaged/`, where `salvage` finds it.
 ///
-/// The link replaces a file of the same name, unless that file has all the lost transactions that the
-/// segment's index lists. The index may be older than the damage, so the file may be the only intact copy.
+/// `damaged/` may already have a file of that name. If the lost transactions are all intact in that file, it
+/// stays: the segment's table may be older than the damage, and so may list transactions that are not intact.
 pub(crate) fn keep_returned_segments(folder: &Folder, contents: &Contents) {
     let directory = folder.path().with_file_name(DAMAGED_DIRECTORY);
     let sealed = contents.view.parts().iter().filter(|part| part.entries().is_none());
@@ -103,7 +103,7 @@ pub(crate) fn salvage(shared: &Shared, salvager: Salvager) -> Salvaged {
         return salvaged;
     }
     let folder = Arc::new(shared.folder.beside(DAMAGED_DIRECTORY, CACHE_BYTES));
-    let mut reader = KeptSegments { shared, folder, wanted, lost, needs_jump: salvager == Salvager::Repair };
+    let mut reader = CopyReader { shared, folder, wanted, lost, needs_jump: salvager == Salvager::Repair };
     // Read the newest segment first, because the last record of a position is the valid one.
     for (file, length) in reader.folder.list().unwrap_or_default().into_iter().rev() {
         let Some(name) = FileName::parse(&file, SEGMENT).filter(|name| name.store == store) else { continue };
@@ -132,23 +132,23 @@ pub(crate) fn salvage(shared: &Shared, salvager: Salvager) -> Salvaged {
     salvaged
 }
 
-struct KeptSegments<'a> {
+struct CopyReader<'a> {
     shared: &'a Shared,
     folder: Arc<Folder>,
     /// The positions of the lost transactions to take back.
     wanted: RoaringTreemap,
     /// The positions of all lost transactions, including those that only `store repair` takes back.
     lost: RoaringTreemap,
-    /// The head must jump before anything is stored. `store repair` begins no run of the peer, so it has not
-    /// jumped yet. If this store was restored from a copy, the original may already have assigned the next
-    /// positions.
+    /// Positions must skip ahead before anything is stored, as they do at a start of the peer. Otherwise a
+    /// store that was restored from a copy could assign positions that the original has assigned too. Only
+    /// `store repair` needs this, because it runs without such a start.
     needs_jump: bool,
 }
 
-impl KeptSegments<'_> {
+impl CopyReader<'_> {
     /// Stores the wanted transactions that are intact in a segment, and adds their positions to `taken`.
-    /// Deletes the segment if it has no damage and all of its lost transactions were stored. An accepted loss
-    /// counts too, because `store repair` can still recover that transaction from the segment.
+    /// Deletes the segment if it has no damage and all of its lost transactions were stored. A transaction
+    /// whose loss was accepted thus keeps the segment, so that `store repair` can still recover it.
     fn take_back(
         &mut self,
         name: FileName,

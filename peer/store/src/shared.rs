@@ -55,7 +55,6 @@ pub(crate) struct Counters {
 
 /// A transaction that [`Shared::find`] has found.
 pub(crate) struct Located {
-    /// The index of the log at one moment, when it contained the transaction.
     pub(crate) view: View,
     pub(crate) entry: Entry,
     pub(crate) is_set_aside: bool,
@@ -66,7 +65,6 @@ impl Located {
         self.entry.row.position
     }
 
-    /// Reads the transaction's record from the disk.
     pub(crate) fn read(&self) -> Result<Option<Transaction>, StoreError> {
         Ok(self.view.read(&[self.position()])?.pop())
     }
@@ -80,8 +78,8 @@ pub(crate) struct Shared {
     /// The wall clock, for the age of idempotency keys.
     pub(crate) clock: Arc<dyn Fn() -> WallTime + Send + Sync>,
     pub(crate) contents: Mutex<Contents>,
-    /// The index that finds ids and idempotency keys across all segments. Only a repair replaces it. A thread
-    /// that needs both locks must lock `contents` first, as the writer does when it adds to the lookup.
+    /// Only a repair replaces the lookup. A thread that needs both locks must lock `contents` first, as the
+    /// writer does when it adds to the lookup.
     pub(crate) lookup: Mutex<Arc<Lookup>>,
     /// The positions of the ids that reconciliation has recently listed to other peers, which may request
     /// them next.
@@ -93,6 +91,7 @@ pub(crate) struct Shared {
     pub(crate) queue: WriteQueue,
     /// The requests to the maintenance thread.
     pub(crate) tasks: Tasks,
+    /// Lets readers wait for lost transactions that are being fetched again.
     pub(crate) damage: DamageTracker,
     /// The last durable position.
     pub(crate) head: watch::Sender<u64>,
@@ -225,8 +224,8 @@ impl Shared {
         let deadline = Instant::now() + REPAIR_WAIT_MAX;
         let mut repairs = 0;
         while !self.tasks.is_closed() {
-            // These counters rise when files are replaced or repaired, and when a lost transaction is stored
-            // again. They reveal whether that has happened during the read.
+            // `generation` rises when files are replaced or repaired, and `returned` when a lost transaction
+            // is stored again. They reveal whether either has happened during the read.
             let generation = self.tasks.generation();
             let returned = self.damage.returned();
             match work() {

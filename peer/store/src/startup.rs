@@ -33,8 +33,8 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// Sending them again would deliver them twice at peers whose retention has removed them.
 const OUTBOX_AGE_MS_MAX: u64 = 24 * 60 * 60 * 1000;
 
-/// Opens the store of a state directory. A peer passes the time as `begin` (see [`begin_run`]). With `None`,
-/// positions continue without a jump.
+/// Opens the store of a state directory. A peer passes the current time as `begin`, and positions then skip
+/// ahead (see [`begin_run`]). With `None`, they continue where they ended.
 pub(crate) fn open_directory(
     options: &StoreOptions,
     settings: &Settings,
@@ -130,13 +130,12 @@ fn find_recent_own(shared: &Shared, own: PeerId) -> Result<RoaringTreemap, Store
     let view = shared.view();
     let mut found = RoaringTreemap::new();
     let newest = view.parts().iter().map(|part| part.times.newest.as_unix_ms()).max().unwrap_or(0);
-    // The index has one part for each segment of the log. A part lists its pairs of origin and register once,
-    // and each row refers to that list.
     for part in view.parts() {
         let labels = part.table().label_rows(0..part.table().label_count())?;
-        part.scan_kept(|row, label| {
+        part.scan_kept(|row, label_index| {
             let is_recent = row.key.published.as_unix_ms() + OUTBOX_AGE_MS_MAX >= newest;
-            if labels[label as usize].origin == own && (is_recent || part.set_aside.contains(row.position)) {
+            let is_own = labels[label_index as usize].origin == own;
+            if is_own && (is_recent || part.set_aside.contains(row.position)) {
                 found.insert(row.position);
             }
         })?;

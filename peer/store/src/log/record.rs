@@ -64,7 +64,6 @@ pub(crate) struct Transaction {
 /// The changes of the store's state that a transaction's record causes, besides adding the transaction.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Placement {
-    /// The transaction joins the outbox.
     pub(crate) enters_outbox: bool,
     pub(crate) is_set_aside: bool,
     /// The transaction's previous position, if this record moves it to a new one.
@@ -77,14 +76,12 @@ impl Placement {
     }
 }
 
-/// Whether readers get a transaction that is in the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Visibility {
     Held,
     SetAside,
 }
 
-/// Where the body of a transaction is.
 #[derive(Clone)]
 pub(crate) enum StoredBody {
     /// A body that is small enough to be sent to other peers with its header. It lies in the transaction's
@@ -118,8 +115,9 @@ pub(crate) fn digest_key(key: &str) -> KeyDigest {
     *Sha256::digest(key).first_chunk().expect("SHA-256 has 32 bytes")
 }
 
-/// The time at which the lifetime of a transaction's idempotency key begins. That is the time of arrival,
-/// unless the header shares the key between peers: such a key may arrive long after it was used.
+/// The time at which the lifetime of a transaction's idempotency key begins. That is usually `received`. But
+/// if the client may retry at other peers, the header carries the key (`shared_key`), and may arrive long
+/// after the key was used. The header's time then counts, if it is earlier than `received`.
 pub(crate) fn key_accepted_at(header: &Header, received: WallTime) -> WallTime {
     let Some(key) = &header.shared_key else { return received };
     // Of publication and submission time, take the later, so that one clock that is behind does not make the
@@ -186,7 +184,7 @@ pub(crate) struct TransactionRecord {
     /// `None` if the body lies in pieces, or is erased.
     #[prost(bytes = "bytes", optional, tag = "7")]
     pub(crate) body: Option<Bytes>,
-    /// When the transaction was published again with a new date, or 0 if it never was.
+    /// When the transaction was republished, or 0 if it never was.
     #[prost(uint64, tag = "8")]
     pub(crate) again_unix_ms: u64,
     #[prost(bool, tag = "9")]
@@ -212,7 +210,7 @@ impl TransactionRecord {
         is_complete.then_some((record, header))
     }
 
-    /// When the transaction was published again with a new date, if it was.
+    /// When the transaction was republished, if it was.
     pub(crate) fn again(&self) -> Option<WallTime> {
         (self.again_unix_ms > 0).then(|| WallTime::from_unix_ms(self.again_unix_ms))
     }

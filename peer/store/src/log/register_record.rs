@@ -1,5 +1,5 @@
 //! The stored form of a private register. It has the register's declarations, and for each origin the number
-//! of its last valid transaction.
+//! of its last valid transaction, which for a removed writer is its cutoff.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ pub(crate) struct RegisterRecord {
     /// the records of all registers stay in memory.
     #[prost(bytes = "bytes", tag = "2")]
     declarations: Bytes,
-    /// Empty if `follows_first` is set.
+    /// Empty if `is_last_valid_implied` is set.
     #[prost(message, repeated, tag = "3")]
     last_valid: Vec<LastValidRecord>,
     /// The register's full name; empty once it is forgotten.
@@ -35,7 +35,7 @@ pub(crate) struct RegisterRecord {
     /// Whether the last valid numbers are those that the first declaration implies, as they are for most
     /// registers. They are then not stored.
     #[prost(bool, tag = "6")]
-    follows_first: bool,
+    is_last_valid_implied: bool,
     /// For each declaration, the [`Basis`] that says why it is kept. Older records lack this field.
     #[prost(bytes = "vec", tag = "7")]
     bases: Vec<u8>,
@@ -47,13 +47,12 @@ pub(crate) struct RegisterRecord {
     /// which means that the peer takes part.
     #[prost(uint32, tag = "18")]
     participation: u32,
-    /// The register's expiry time when this peer was added, which this peer does not apply
-    /// ([`RegisterUpdate::ignored_expiry`]). Older records lack this field.
+    /// The declared expiry time that this peer does not apply, because it was already set when this peer
+    /// was added ([`RegisterUpdate::ignored_expiry`]). Older records lack this field.
     #[prost(uint64, tag = "9")]
     ignored_expiry_unix_ms: u64,
 }
 
-/// The number of an origin's last valid transaction.
 #[derive(Clone, PartialEq, prost::Message)]
 struct LastValidRecord {
     #[prost(bytes = "bytes", tag = "1")]
@@ -67,10 +66,11 @@ struct LastValidRecord {
 impl RegisterRecord {
     pub(crate) fn new(update: &RegisterUpdate) -> Self {
         let first = update.declarations.first();
-        let follows_first = first.is_some_and(|first| last_valid_by(&first.declaration) == update.last_valid);
+        let is_last_valid_implied =
+            first.is_some_and(|first| last_valid_by(&first.declaration) == update.last_valid);
         let declarations = update.declarations.iter().map(|signed| declaration::to_proto(signed)).collect();
         let plain = v1::RegisterDeclarations { declarations, ..Default::default() }.encode_to_vec();
-        let stored_numbers = if follows_first { &[][..] } else { &update.last_valid[..] };
+        let stored_numbers = if is_last_valid_implied { &[][..] } else { &update.last_valid[..] };
         let last_valid = stored_numbers.iter().map(|(origin, last)| LastValidRecord {
             origin: Bytes::copy_from_slice(origin.as_bytes()),
             incarnation: last.incarnation,
@@ -79,7 +79,7 @@ impl RegisterRecord {
         Self {
             id: Bytes::copy_from_slice(&update.id.0),
             declarations: lz4_flex::block::compress_prepend_size(&plain).into(),
-            follows_first,
+            is_last_valid_implied,
             last_valid: last_valid.collect(),
             name: first.map_or_default(|first| first.declaration.name.clone()),
             revision: 0,
@@ -110,7 +110,7 @@ impl RegisterRecord {
             id: RegisterId(self.id[..].try_into().ok()?),
             participation: self.participation(),
             ignored_expiry: WallTime::from_unix_ms(self.ignored_expiry_unix_ms),
-            last_valid: if self.follows_first {
+            last_valid: if self.is_last_valid_implied {
                 last_valid_by(&declarations.first()?.declaration)
             } else {
                 last_valid.collect::<Option<_>>()?

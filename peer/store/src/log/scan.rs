@@ -49,7 +49,6 @@ pub(crate) struct SharedFrame {
     pub(crate) content: Vec<u8>,
 }
 
-/// What is known of a segment at the end of its scan.
 #[derive(Default)]
 pub(crate) struct ScanResult {
     /// The shared frames, by the offset of their first copy. Transactions refer to them by that offset.
@@ -75,7 +74,7 @@ pub(crate) fn scan(
         bytes: Bytes::new(),
         error: None,
         unreadable_pages: BTreeSet::new(),
-        has_read: false,
+        has_read_any_page: false,
     };
     let framing = Framing { seed: name.seed() };
     let mut result = ScanResult::default();
@@ -111,7 +110,7 @@ pub(crate) fn scan(
         visit(Scanned::Damage(intact_end..length));
     }
     match window.error {
-        Some(error) if !window.has_read => Err(error),
+        Some(error) if !window.has_read_any_page => Err(error),
         _ => Ok(ScanResult { unreadable_pages: window.unreadable_pages, ..result }),
     }
 }
@@ -170,10 +169,8 @@ struct Window<'a> {
     bytes: Bytes,
     /// The first error of the disk.
     error: Option<StoreError>,
-    /// The offsets of the pages that the disk could not read.
     unreadable_pages: BTreeSet<u64>,
-    /// At least one page could be read.
-    has_read: bool,
+    has_read_any_page: bool,
 }
 
 impl Window<'_> {
@@ -211,7 +208,7 @@ impl Window<'_> {
         let length = range.end - range.start;
         match self.retries.run(|| self.file.read(range.start, length as usize)) {
             Ok(bytes) => {
-                self.has_read = true;
+                self.has_read_any_page = true;
                 Ok(bytes)
             }
             Err(failed) if !failed.is_unreadable_sector() => Err(failed),

@@ -57,7 +57,6 @@ impl Segment {
         self.file.hold();
     }
 
-    /// The error for a frame that is not as it was written.
     pub(crate) fn damaged_at(&self, offset: u64) -> StoreError {
         let detail = format!("the record at byte {offset} is corrupt");
         StoreError::damaged(Suspect::Segment(self.name.number), &self.file.path(), detail)

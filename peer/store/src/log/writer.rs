@@ -41,6 +41,7 @@ pub(crate) struct SegmentWriter {
     /// The file may still have bytes of a failed group after `synced_bytes`, because truncating it failed
     /// too.
     needs_truncation: bool,
+    /// Filler after the last record. Later groups overwrite it, which makes their syncs cheaper.
     padding: Padding,
     /// Whether the next group may add padding. The caller sets this, because it knows whether the disk has
     /// room.
@@ -49,7 +50,6 @@ pub(crate) struct SegmentWriter {
 }
 
 impl SegmentWriter {
-    /// Continues a file of this length.
     pub(crate) fn new(file: FileWriter, name: FileName, length: u64) -> Self {
         Self {
             file,
@@ -104,18 +104,21 @@ impl SegmentWriter {
             self.file.truncate(self.synced_bytes)?;
             self.needs_truncation = false;
         }
-        let mut end_users: HashMap<&[u8], usize> = HashMap::default();
+        // How many of these transactions have each signature end, which decides whether it is shared.
+        let mut transactions_per_end: HashMap<&[u8], usize> = HashMap::default();
         for record in records {
             if let Record::Transaction(transaction) = record
                 && let Some(end) = signature_end(transaction)
             {
-                *end_users.entry(end).or_default() += 1;
+                *transactions_per_end.entry(end).or_default() += 1;
             }
         }
         let mut extents = Vec::with_capacity(records.len());
         for record in records {
             extents.push(match record {
-                Record::Transaction(transaction) => self.append_transaction(transaction, &end_users)?,
+                Record::Transaction(transaction) => {
+                    self.append_transaction(transaction, &transactions_per_end)?
+                }
                 Record::IdempotencyKey(key) => {
                     self.append_frame(Kind::IdempotencyKey, |content| content.extend(key.to_bytes()))
                 }
@@ -158,12 +161,12 @@ impl SegmentWriter {
     fn append_transaction(
         &mut self,
         transaction: &Transaction,
-        end_users: &HashMap<&[u8], usize>,
+        transactions_per_end: &HashMap<&[u8], usize>,
     ) -> Result<Extent, StoreError> {
         let Transaction { position, envelope, received, body, placement, key } = transaction;
         let certificate = self.share_certificate(envelope.certificate());
         let shared_end = signature_end(transaction).filter(|end| {
-            end_users[end] >= SHARING_TRANSACTIONS_MIN
+            transactions_per_end[end] >= SHARING_TRANSACTIONS_MIN
                 || self.shared_frames.find(Kind::SignatureEnd, end).is_some()
         });
         let signature_end = shared_end.map(|end| self.share(Kind::SignatureEnd, end));

@@ -15,6 +15,9 @@
 //! A segment's bytes are *needed*, *removed* (transactions that have left the store) or *obsolete* (expired
 //! idempotency keys, and state changes that a snapshot replaces). Removed and obsolete bytes are its
 //! *garbage*.
+//!
+//! The maintenance thread calls `Compactor::step`. It asks `schedule` which segments are due, and passes one
+//! to `compact`, which rewrites the segment whole (`replace`) or in pieces (`split`).
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -66,20 +69,17 @@ struct FailedSplit {
     copy_bytes: u64,
 }
 
-/// Decides which segment to compact and when, and runs the compaction.
 #[derive(Default)]
 pub(super) struct Compactor {
     /// While this is set, every pending compaction is due at once. It is cleared when none is left.
     pub(super) compacts_all: bool,
     /// Since when each segment has been waiting for its compaction, by segment number.
     waiting_since: BTreeMap<u64, Instant>,
-    /// Until when the disk counts as full.
     full_until: Option<Instant>,
     /// Segments that are no longer used, and could not be deleted yet.
     undeleted: Vec<FileName>,
     /// A split that has moved the end of a file, but has not yet succeeded in truncating that file.
     pending_cut: Option<Cut>,
-    /// The files that could not be split. This avoids scanning them again in every step.
     failed_splits: BTreeMap<FileName, FailedSplit>,
     /// A size limit for the next copy: half of the last copy, if that ran out of space although the disk
     /// reported enough, as happens under a quota.
@@ -102,18 +102,7 @@ impl Compactor {
         self.undeleted.retain(|name| delete(shared, &[*name]).is_err());
         self.finish_cut(shared)?;
         let now = Instant::now();
-        let keys_from = shared.keys_from();
-        let (view, open) = shared.view_and_open_segment();
-        let segments = view.parts().chunk_by(|one, next| one.segment.name.number == next.segment.name.number);
-        let mut segments: Vec<Usage> = segments.map(|parts| Usage::of(parts, keys_from)).collect();
-        drop(view);
-        // The reason why a transaction was parked can quote the body, so it must leave the disk when the body
-        // is erased. Count one removed byte for each segment that may have such a reason, so that the segment
-        // is rewritten.
-        let with_reasons = shared.contents.lock().state.reasons.to_rewrite.clone();
-        for usage in &mut segments {
-            usage.removed_bytes += u64::from(usage.names.iter().any(|name| with_reasons.contains(name)));
-        }
+        let (mut segments, open_segment) = measure_segments(shared);
         for unneeded in
             segments.extract_if(.., |usage| usage.entries == 0 && usage.number() < snapshot_segment)
         {
@@ -124,7 +113,7 @@ impl Compactor {
 
         let room_bytes = shared.folder.room.bytes_for(Purpose::Compaction);
         let room_bytes = room_bytes.min(self.copy_bytes_max.take().unwrap_or(u64::MAX));
-        let waiting = self.schedule(shared, &segments, open.number, now);
+        let waiting = self.schedule(shared, &segments, open_segment, now);
         let mut obstacle =
             self.undeleted.first().map(|name| format!("{} cannot be deleted", name.with_extension(SEGMENT)));
         for (_, index) in waiting.iter().filter(|(due, _)| *due <= now) {
@@ -139,11 +128,12 @@ impl Compactor {
             match self.compact(shared, &segments[..=*index], room_bytes)? {
                 Attempt::Progressed => return Ok(Some(now)),
                 Attempt::Blocked(reason) => {
-                    obstacle = obstacle.or((usage.removed_bytes > 0 || usage.is_damaged).then_some(reason));
+                    let is_worth_reporting = usage.removed_bytes > 0 || usage.is_damaged;
+                    obstacle = obstacle.or(is_worth_reporting.then_some(reason));
                 }
             }
         }
-        // Blocked compactions stay due, so that the obstacle is reported until it is gone.
+        // `compacts_all` stays set while a compaction is blocked, so that its obstacle keeps being reported.
         self.compacts_all &= obstacle.is_some();
         *shared.counters.compaction_obstacle.lock() = obstacle;
         Ok(waiting.into_iter().map(|(due, _)| due).find(|due| *due > now))
@@ -152,9 +142,8 @@ impl Compactor {
     /// Finds the segments that are worth compacting: those with removed bytes, damage, several files or many
     /// obsolete bytes. Returns each one's due time and index in `segments`, the earliest first.
     ///
-    /// A segment waits in proportion to its needed bytes. It is due at once if it is damaged, if
-    /// `compacts_all` is set, or if the disk is full or nearly full and the rewrite frees enough for what it
-    /// copies.
+    /// A segment waits in proportion to its needed bytes: with 16 MiB of them, about 17 minutes. It is due at
+    /// once if it is damaged, if `compacts_all` is set, or if its rewrite helps a full or nearly full disk.
     fn schedule(
         &mut self,
         shared: &Shared,
@@ -167,7 +156,7 @@ impl Compactor {
         }
         let is_full = self.full_until > Some(now);
         let is_nearly_full = shared.folder.room.is_nearly_full();
-        let earlier = std::mem::take(&mut self.waiting_since);
+        let was_waiting_since = std::mem::take(&mut self.waiting_since);
         let mut waiting = Vec::new();
         for (index, usage) in segments.iter().enumerate() {
             let is_sealed = usage.number() < open_segment;
@@ -176,10 +165,11 @@ impl Compactor {
             let is_cheap = usage.garbage_bytes() >= usage.needed_bytes / FULL_DISK_COST_MAX;
             let is_mostly_obsolete = is_sealed && usage.obsolete_bytes > usage.needed_bytes;
             let relieves_full_disk = is_full && is_cheap;
-            let has_obsolete =
+            let has_many_obsolete =
                 is_mostly_obsolete || (relieves_full_disk && usage.obsolete_bytes >= obsolete_bytes_min);
+            let is_in_pieces = usage.names.len() > 1;
             let is_worth_compacting =
-                usage.removed_bytes > 0 || usage.is_damaged || usage.names.len() > 1 || has_obsolete;
+                usage.removed_bytes > 0 || usage.is_damaged || is_in_pieces || has_many_obsolete;
             if !is_worth_compacting {
                 continue;
             }
@@ -187,7 +177,7 @@ impl Compactor {
             let is_urgent = self.compacts_all || usage.is_damaged || relieves_full_disk || averts_full_disk;
             let seconds = if is_full { 0 } else { usage.needed_bytes / COPIED_BYTES_PER_SECOND };
             let wait = Duration::from_secs(seconds).min(WAIT_MAX).max(shared.limits.compaction_wait_min);
-            let since = earlier.get(&usage.number()).copied().unwrap_or(now);
+            let since = was_waiting_since.get(&usage.number()).copied().unwrap_or(now);
             self.waiting_since.insert(usage.number(), since);
             waiting.push((if is_urgent { since } else { since + wait }, index));
         }
@@ -243,6 +233,7 @@ impl Compactor {
             if file.garbage_bytes() == 0 && !file.is_damaged {
                 continue;
             }
+            // Skip the scan of a file whose last split has failed, if it would fail again.
             if let Some(failed) = self.failed_splits.get(name)
                 && failed.needed_bytes == file.needed_bytes
                 && failed.copy_bytes > room_bytes
@@ -303,6 +294,22 @@ impl Compactor {
     }
 }
 
+/// Returns the usage of each segment in the order of the log, and the number of the open segment.
+fn measure_segments(shared: &Shared) -> (Vec<Usage>, u64) {
+    let keys_from = shared.keys_from();
+    let (view, open) = shared.view_and_open_segment();
+    let segments = view.parts().chunk_by(|one, next| one.segment.name.number == next.segment.name.number);
+    let mut segments: Vec<Usage> = segments.map(|parts| Usage::of(parts, keys_from)).collect();
+    drop(view);
+    // The reason why a transaction was parked can quote the body, so it must leave the disk when the body is
+    // erased. A segment that may have such a reason gets one removed byte, so that it is rewritten.
+    let with_reasons = shared.contents.lock().state.reasons.to_rewrite.clone();
+    for usage in &mut segments {
+        usage.removed_bytes += u64::from(usage.names.iter().any(|name| with_reasons.contains(name)));
+    }
+    (segments, open.number)
+}
+
 /// Chooses the files to rewrite together: those of the last of `segments`, and those of the small segments
 /// just before it. Returns them with the estimated size of their copy.
 fn choose_inputs(shared: &Shared, segments: &[Usage], room_bytes: u64) -> (Vec<FileName>, u64) {
@@ -310,16 +317,17 @@ fn choose_inputs(shared: &Shared, segments: &[Usage], room_bytes: u64) -> (Vec<F
     let mut bytes = 0;
     let mut entries = 0;
     for usage in segments.iter().rev() {
-        let fits = usage.needed_bytes <= SMALL_SEGMENT_BYTES.max(2 * bytes)
-            && bytes + usage.needed_bytes <= shared.limits.segment_bytes
-            && estimate_copy_bytes(bytes + usage.needed_bytes) <= room_bytes / 2
-            && find_linked(shared, usage).is_none()
+        let joined_bytes = bytes + usage.needed_bytes;
+        let is_small = usage.needed_bytes <= SMALL_SEGMENT_BYTES.max(2 * bytes);
+        let fits_one_segment = joined_bytes <= shared.limits.segment_bytes
             && entries + usage.entries <= shared.limits.segment_entries as u64;
-        if !names.is_empty() && !fits {
+        let fits_on_disk = estimate_copy_bytes(joined_bytes) <= room_bytes / 2;
+        let may_join = is_small && fits_one_segment && fits_on_disk && find_linked(shared, usage).is_none();
+        if !names.is_empty() && !may_join {
             break;
         }
         names.extend(&usage.names);
-        bytes += usage.needed_bytes;
+        bytes = joined_bytes;
         entries += usage.entries;
     }
     names.sort_unstable();

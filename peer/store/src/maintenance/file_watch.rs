@@ -37,7 +37,7 @@ impl FileWatch {
     }
 
     /// Writes back the deleted files that can still be read. Returns the other segments that are missing or
-    /// too short, for repair.
+    /// too short, for repair. `snapshot_segment` is the segment that follows the last written snapshot.
     pub(super) fn check(&mut self, shared: &Shared, snapshot_segment: u64) -> BTreeSet<Suspect> {
         // Take the view of the index before listing the folder, so that a new segment cannot be in the view
         // but missing from the listing.
@@ -132,7 +132,9 @@ fn expected_bytes(part: &Part) -> u64 {
 /// Whether a copy of the last snapshot is gone, and no later snapshot is on its way.
 fn lacks_snapshot(files: &BTreeMap<String, u64>, open: FileName, snapshot_segment: u64) -> bool {
     let is_gone = |revision| !files.contains_key(&FileName { revision, ..open }.with_extension(SNAPSHOT));
-    open.number == snapshot_segment && snapshot_segment > 1 && (0..COPIES).any(is_gone)
+    // The first segment needs no snapshot, because no state precedes it.
+    let should_exist = open.number == snapshot_segment && snapshot_segment > 1;
+    should_exist && (0..COPIES).any(is_gone)
 }
 
 /// Holds the `HELD_SEGMENTS_MAX` most important sealed segments open, and releases the others.
@@ -147,8 +149,8 @@ fn hold_segments(shared: &Shared) {
     // `false` sorts first, so segments with transactions of the outbox come first. `part.held` has the
     // positions that readers get, and is unrelated to held files.
     sealed.sort_by_cached_key(|part| part.held.is_disjoint(&outbox));
-    for (rank, part) in sealed.into_iter().enumerate() {
-        if rank < HELD_SEGMENTS_MAX {
+    for (index, part) in sealed.into_iter().enumerate() {
+        if index < HELD_SEGMENTS_MAX {
             part.segment.hold();
         } else {
             shared.folder.release(&part.segment.name.with_extension(SEGMENT));

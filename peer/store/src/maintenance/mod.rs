@@ -4,7 +4,7 @@
 //! a *pass*.
 //!
 //! It writes two kinds of index, the tables and the lookup. The lookup is written in sorted batches, called
-//! *runs*.
+//! *runs*, which are later merged with each other.
 //!
 //! The process may be killed at any moment. A new file therefore gets its final name only when it is
 //! complete, and the files that it replaces are deleted afterwards.
@@ -174,21 +174,21 @@ impl Maintenance {
         // On a full disk these writes fail, and only compaction can make room. Their errors are therefore
         // returned after the compaction step.
         let snapshot_result = self.write_snapshot();
-        let indexed = if snapshot_result.is_ok() {
+        let index_result = if snapshot_result.is_ok() {
             self.write_tables().and_then(|()| self.update_lookup())
         } else {
             Ok(())
         };
-        let indexed = self.remove_outlines().and(self.shrink_lookup()).and(indexed);
-        // The last argument lets the compactor seal the open segment, unless a snapshot is still unwritten.
-        let due = self.compactor.step(&self.shared, self.snapshot_segment, self.snapshot.is_none());
+        let index_result = self.remove_outlines().and(self.shrink_lookup()).and(index_result);
+        let may_seal = self.snapshot.is_none();
+        let compaction_result = self.compactor.step(&self.shared, self.snapshot_segment, may_seal);
         snapshot_result?;
-        let waits_for_room = match indexed {
+        let waits_for_room = match index_result {
             Err(error) if !error.is_lack_of_room() => return Err(error),
             Err(_) => true,
             Ok(()) => self.shared.counters.compaction_obstacle.lock().is_some(),
         };
-        let compaction_due = due?;
+        let compaction_due = compaction_result?;
         let retry_due = waits_for_room.then(|| Instant::now() + RETRY_INTERVAL);
         Ok([compaction_due, retry_due].into_iter().flatten().min())
     }
@@ -202,7 +202,8 @@ impl Maintenance {
         Ok(())
     }
 
-    /// Writes the tables of the sealed segments whose index is still only in memory.
+    /// Writes the tables of the sealed segments whose index is still only in memory. A segment that was just
+    /// sealed has only `entries`, from which its table is built. Any other has a table, perhaps unwritten.
     fn write_tables(&self) -> Result<(), StoreError> {
         let (view, open) = self.shared.view_and_open_segment();
         let segments = view.parts().chunk_by(|one, next| one.segment.name == next.segment.name);
@@ -267,16 +268,18 @@ impl Maintenance {
     fn shrink_lookup(&self) -> Result<(), StoreError> {
         let lookup = self.shared.lookup();
         let view = self.shared.view();
-        let entries: u64 =
+        let live_entries: u64 =
             view.parts().iter().map(|part| part.held.len() + part.set_aside.len() + part.key_count()).sum();
         let run_entries = self.shared.limits.run_entries as u64;
+        // Tolerate twice as many stale entries as live ones, or only as many on a nearly full disk. The added
+        // runs keep a small lookup from being merged often.
         let stale_entries_max = if self.shared.folder.room.is_nearly_full() {
-            entries + run_entries / 2
+            live_entries + run_entries / 2
         } else {
-            2 * entries + 16 * run_entries
+            2 * live_entries + 16 * run_entries
         };
-        if lookup.tree_len() > entries + stale_entries_max {
-            lookup.merge_all(self.shared.needed_in_lookup(), entries)?;
+        if lookup.tree_len() > live_entries + stale_entries_max {
+            lookup.merge_all(self.shared.needed_in_lookup(), live_entries)?;
         }
         Ok(())
     }

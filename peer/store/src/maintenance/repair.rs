@@ -62,7 +62,8 @@ impl Repairer {
         Ok(())
     }
 
-    /// Scans a segment. Returns `None` if its repair is postponed.
+    /// Scans a segment. Returns `None` if its repair is postponed, because the disk fails to read pages and
+    /// that failure is not yet known to be permanent.
     fn scan(&mut self, shared: &Shared, name: FileName) -> Result<Option<ScannedSegment>, StoreError> {
         let now = Instant::now();
         let patience = shared.limits.read_patience;
@@ -75,22 +76,23 @@ impl Repairer {
             Err(StoreError::Io { error, .. }) if is_unreadable(&error) => None,
             scanned => Some(scanned?),
         };
-        let earlier = self.postponed.remove(&name);
-        let since = |page| {
-            earlier
+        let last_attempt = self.postponed.remove(&name);
+        let first_failed_at = |page| {
+            last_attempt
                 .as_ref()
                 .and_then(|postponed| postponed.failing_since.get(page))
                 .map_or(now, |since| *since)
         };
         let pages = scanned.iter().flat_map(|scanned| &scanned.unreadable_pages);
-        let failing_since: BTreeMap<u64, Instant> = pages.map(|page| (*page, since(page))).collect();
+        let failing_since: BTreeMap<u64, Instant> =
+            pages.map(|page| (*page, first_failed_at(page))).collect();
         let is_permanent = || {
             failing_since.values().all(|since| now - *since >= patience) && probe_disk_accepts_writes(shared)
         };
         if scanned.is_some() && (failing_since.is_empty() || is_permanent()) {
             return Ok(scanned);
         }
-        if earlier.is_none() {
+        if last_attempt.is_none() {
             tracing::warn!("{}", describe_unreadable(name));
         }
         let next_scan = Instant::now() + patience / SCANS_PER_PATIENCE;
@@ -144,11 +146,11 @@ fn repair_segment(shared: &Shared, name: FileName, scanned: &ScannedSegment) -> 
         }
     }
     let table = table.write(folder, name).unwrap_or(table);
-    install(shared, &[name], Some((name, table)), |contents, before, lost| {
+    install(shared, &[name], Some((name, table)), |contents, old_view, lost| {
         // The totals of the registers may include lost transactions, so they must be counted again.
         contents.open_totals = OpenTotalsCache::Empty;
         contents.is_private_stale |=
-            !lost.is_empty() && before.parts_of(&[name]).any(|part| part.totals.private_bytes > 0);
+            !lost.is_empty() && old_view.parts_of(&[name]).any(|part| part.totals.private_bytes > 0);
         findings.add_lost(&lost, &contents.state.outbox);
         // Make readers wait at the lost positions, so that the transactions can return there.
         shared.damage.reserve(&(&lost & &contents.state.positions.held));
@@ -191,6 +193,7 @@ fn rebuild_lookup(shared: &Shared) -> Result<(), StoreError> {
         .list()?
         .into_keys()
         .filter_map(|name| name.strip_prefix(LOOKUP_PREFIX)?.parse::<u64>().ok());
+    // The new number exceeds all others, and is never 1, which a start gives to the first lookup.
     let path = path_of(&shared.folder, numbers.max().unwrap_or(0) + 2);
     let (view, open) = shared.view_and_open_segment();
     let new = old.empty_copy(path.clone());

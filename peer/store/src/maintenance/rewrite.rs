@@ -52,13 +52,13 @@ pub(super) fn read_needed_keys(
     Ok(keys)
 }
 
-/// Writes and syncs the new file `name`, and hands its table to `install`. The table stays in memory: the
+/// Writes and syncs the new file `name`, and hands its table to `use_table`. The table stays in memory: the
 /// maintenance thread writes it later, when deleting the old files has made room.
 pub(super) fn write_copy(
     shared: &Shared,
     name: FileName,
     records: CopiedRecords<'_>,
-    install: impl FnOnce(Table) -> Result<(), StoreError>,
+    use_table: impl FnOnce(Table) -> Result<(), StoreError>,
 ) -> Result<(), StoreError> {
     let folder = &shared.folder;
     let file = name.with_extension(SEGMENT);
@@ -68,7 +68,7 @@ pub(super) fn write_copy(
         writer.seal()?;
         folder.finish(&file)?;
         folder.sync()?;
-        install(Table::build(&entries, SegmentFacts { bytes: writer.len(), ..SegmentFacts::default() }))
+        use_table(Table::build(&entries, SegmentFacts { bytes: writer.len(), ..SegmentFacts::default() }))
     });
     // After an error, remove the new file. If that fails too, the next start deals with it.
     copied.inspect_err(|_| drop(folder.remove(&unfinished).and_then(|()| delete(shared, &[name]))))
@@ -83,26 +83,28 @@ fn append_records(
 ) -> Result<Entries, StoreError> {
     let outbox = shared.contents.lock().state.outbox.clone();
     let set_aside: RoaringTreemap = view.parts().iter().flat_map(|part| &part.set_aside).collect();
-    let digests: BTreeMap<_, _> = keys.iter().map(|key| (key.position, key.digest)).collect();
+    let digest_by_position: BTreeMap<_, _> = keys.iter().map(|key| (key.position, key.digest)).collect();
     let mut entries = Entries { keys: keys.iter().copied().collect(), ..Entries::default() };
     let mut maker = EntryMaker::default();
     for positions in positions.iter().collect::<Vec<u64>>().chunks(COPY_TRANSACTIONS) {
         if shared.tasks.is_closed() {
             return Err(StoreError::Closed);
         }
-        let place = |stored: Transaction| {
+        let to_record = |stored: Transaction| {
             // A start uses these flags only if it finds no snapshot of the store's state.
             let enters_outbox = outbox.contains(stored.position);
             let is_set_aside = set_aside.contains(stored.position);
             let placement = Placement { enters_outbox, is_set_aside, moved_from: None };
             // A key stays in the record of its transaction, because a separate record would make the copy
             // larger than the original.
-            let mut copy = Transaction { placement, key: digests.get(&stored.position).copied(), ..stored };
-            // Embed the key only if the record reproduces it exactly. It then needs no record of its own.
+            let key = digest_by_position.get(&stored.position).copied();
+            let mut copy = Transaction { placement, key, ..stored };
+            // The record stores only the key's digest, and implies the key's time and id. If those match, the
+            // key leaves `keys`. Otherwise it stays there, and gets a record of its own below.
             copy.key = copy.idempotency_key().filter(|key| keys.remove(key)).map(|key| key.digest);
             Record::Transaction(copy)
         };
-        let records: Vec<Record> = view.read(positions)?.into_iter().map(place).collect();
+        let records: Vec<Record> = view.read(positions)?.into_iter().map(to_record).collect();
         for (record, extent) in records.iter().zip(writer.append(&records)?) {
             if let Record::Transaction(transaction) = record {
                 entries.add_certificate(transaction.envelope.certificate());

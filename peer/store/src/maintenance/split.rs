@@ -1,6 +1,7 @@
 //! Compacts a segment piece by piece, if the disk has no room for a full copy. The needed records at the
 //! segment's end move to a new file with the same segment number, and the segment is truncated. A compaction
 //! therefore needs only enough free space for one transaction. The pieces are joined once there is room.
+//! The compactor calls `Cut::find`, `Cut::move_end` and `Cut::truncate`, in this order.
 //!
 //! A crash is harmless. It may leave the moved transactions in both files, and a start then uses the records
 //! in the new file. It may also leave a segment without its table, which the next start rebuilds.
@@ -66,10 +67,11 @@ impl Cut {
         let keys: BTreeSet<_> = read_own_keys(shared, &view, name)?.iter().map(|key| key.digest).collect();
         let key_bytes = |digest: &[u8]| if keys.contains(digest) { IdempotencyKey::RECORD_BYTES } else { 0 };
         // The candidate cuts: the end offset of each record, with the needed bytes up to that offset.
-        let mut ends = vec![(0, 0)];
+        let mut candidates = vec![(0, 0)];
         let mut needed_bytes = 0;
         let length = shared.folder.length(&name.with_extension(SEGMENT))?;
         scan_segment(&shared.folder, name, length, |scanned| {
+            // `bytes` is what the record adds to a copy. Of a removed transaction, only the key is copied.
             let (extent, bytes): (Option<Extent>, u64) = match scanned {
                 Scanned::Transaction(found)
                     if kept.contains(&(found.record.position, found.extent.offset)) =>
@@ -86,16 +88,16 @@ impl Cut {
             if let Some(end) = extent.map(|extent| u64::from(extent.end()))
                 && end < length
             {
-                ends.push((end, needed_bytes));
+                candidates.push((end, needed_bytes));
             }
         })?;
-        let cut_at = |(offset, before): &(u64, u64)| Self {
+        let cut_at = |(offset, staying_bytes): &(u64, u64)| Self {
             name,
             offset: *offset,
-            copy_bytes: needed_bytes - before + SHARED_FRAMES_BYTES,
+            copy_bytes: needed_bytes - staying_bytes + SHARED_FRAMES_BYTES,
         };
-        let first_fitting = ends.partition_point(|end| cut_at(end).copy_bytes > room_bytes);
-        Ok(cut_at(&ends[first_fitting.min(ends.len() - 1)]))
+        let first_fitting = candidates.partition_point(|candidate| cut_at(candidate).copy_bytes > room_bytes);
+        Ok(cut_at(&candidates[first_fitting.min(candidates.len() - 1)]))
     }
 
     /// Copies the needed records after the cut into the new file `piece`, and updates the index.
@@ -103,6 +105,7 @@ impl Cut {
     pub(super) fn move_end(self, shared: &Shared, piece: FileName) -> Result<(), StoreError> {
         let view = shared.view();
         let front = scan_segment(&shared.folder, self.name, self.offset, |_| ())?;
+        // Start with all that the file keeps, and subtract what lies before the cut.
         let mut moved = read_kept(&view, self.name)?;
         let mut keys = read_own_keys(shared, &view, self.name)?;
         for entry in &front.entries.transactions {

@@ -24,16 +24,16 @@ fn read_held(shared: &Shared, id: &TxId) -> Result<Option<Transaction>, StoreErr
     found.read()
 }
 
-/// Like [`read_held`], but fails instead of returning `None` if the transaction is missing.
+/// Like [`read_held`], but fails if the disk has lost the transaction and it has not returned yet.
 pub(crate) fn read_transaction(shared: &Shared, id: &TxId) -> Result<Option<Transaction>, StoreError> {
     let found = read_held(shared, id)?;
     let lost_at = found.is_none().then(|| shared.contents.lock().state.losses.position_of(id)).flatten();
     lost_at.map_or(Ok(found), |position| Err(shared.damage.describe_missing(id, position)))
 }
 
-/// Reads the transactions that another peer has requested, in the order of `ids`, with the bodies of at most
-/// `body_bytes_max`. First tries the positions that were remembered when reconciliation listed the ids, and
-/// asks the lookup only for the rest.
+/// Reads the transactions that another peer has requested, in the order of `ids`. A body is included if it
+/// has at most `body_bytes_max` bytes. The first hints are the positions that were remembered when
+/// reconciliation listed the ids. The lookup is asked only for the ids that these hints do not find.
 pub(crate) fn read_for_peer(
     shared: &Shared,
     ids: &[TxId],
@@ -65,12 +65,12 @@ fn read_at_hints(
     let view = shared.view();
     let sorted = hints.iter().flatten().copied().collect::<BTreeSet<u64>>();
     let is_held = |position: &u64| view.part_at(*position).is_some_and(|part| part.held.contains(*position));
-    let found = view.read(&sorted.into_iter().filter(is_held).collect::<Vec<_>>())?;
+    let hinted = view.read(&sorted.into_iter().filter(is_held).collect::<Vec<_>>())?;
     let select = |(id, hint): (&TxId, Option<u64>)| {
         let index =
-            hint.and_then(|position| found.binary_search_by_key(&position, |found| found.position).ok());
-        let is_usable = |found: &&Transaction| found.envelope.id() == *id;
-        let Some(transaction) = index.map(|index| &found[index]).filter(is_usable) else { return Ok(None) };
+            hint.and_then(|position| hinted.binary_search_by_key(&position, |stored| stored.position).ok());
+        let has_id = |stored: &&Transaction| stored.envelope.id() == *id;
+        let Some(transaction) = index.map(|index| &hinted[index]).filter(has_id) else { return Ok(None) };
         let length = transaction.envelope.header().body_bytes;
         let body = if length <= body_bytes_max { transaction.read_body(0, length)? } else { None };
         Ok(Some(StoredTransaction { body, ..transaction.clone().into() }))
@@ -134,5 +134,6 @@ pub(crate) fn find_idempotency_key(shared: &Shared, key: &str) -> Result<Option<
     let Some(key) = found.filter(|key| key.accepted >= shared.keys_from()) else { return Ok(None) };
     // If the disk has lost the transaction and it is not back, ignore the key: a retry then submits it again.
     let was_lost = shared.contents.lock().state.positions.lost.contains(key.position);
-    Ok((!was_lost || shared.find(&key.id, Search::All)?.is_some()).then_some(key.id))
+    let is_still_lost = was_lost && shared.find(&key.id, Search::All)?.is_none();
+    Ok((!is_still_lost).then_some(key.id))
 }

@@ -4,6 +4,9 @@
 //! A gap may contain a damaged transaction that is being fetched from other peers. `check_gap` then fails the
 //! read with `Refetching`, and `Shared::read` waits and retries. Once that wait is over, `check_gap` lets the
 //! reader pass, and the transaction gets a new position if it returns later.
+//!
+//! A filtered read returns what *may* match: a name in the filter selects both the open and the private
+//! register of that name (`Matcher::wide`), and the caller filters the result again.
 
 use sorcha_peer_cursors::delivery::SkippedNumbers;
 
@@ -65,9 +68,10 @@ pub(crate) fn read_items(shared: &Shared, position: u64, limit: usize) -> Result
     let view = contents.view.clone();
     let state = &contents.state.positions;
     let positions: Vec<u64> = after(&state.held, position).take(limit).collect();
-    // The gap before each transaction, and the one at the end of the log.
-    let ends =
-        positions.iter().map(|position| position - 1).chain((positions.len() < limit).then_some(state.head));
+    // The gap before each transaction, and the one at the end of the log. For transactions at 11 and 15 after
+    // position 10, the gaps are 11..=10, which is empty, 12..=14, and 16..=head if `limit` is not reached.
+    let end_of_log = (positions.len() < limit).then_some(state.head);
+    let ends = positions.iter().map(|position| position - 1).chain(end_of_log);
     let starts = [position].into_iter().chain(positions.iter().copied()).map(|last| last.saturating_add(1));
     let describe = |(from, to)| {
         if from > to {
@@ -106,16 +110,15 @@ pub(crate) fn read_filtered(
     let view = contents.view.clone();
     let state = &contents.state;
     // The read ends before the next positions that a start of the peer has skipped.
-    let next_start =
+    let before_next_jump =
         state.positions.unassigned((from, u64::MAX)).next().map_or(u64::MAX, |(first, _)| first - 1);
-    // Find the sealed segment at which the read ends. Only parts of the index that are in memory have
-    // `entries`.
+    // Find the sealed segment at which the read ends. Only the parts in memory have `entries`.
     let last_part = view
         .parts()
         .iter()
         .filter(|part| part.last >= from && part.entries().is_none())
         .nth(FILTERED_SEGMENTS_MAX);
-    let mut to = end_max.min(next_start).min(last_part.map_or(u64::MAX, |part| part.last));
+    let mut to = end_max.min(before_next_jump).min(last_part.map_or(u64::MAX, |part| part.last));
     // If a matching transaction may be gone, the read also ends before the first empty position.
     if to > position && state.may_have_removed(from, filter) {
         to = state.positions.held_until(position, to);

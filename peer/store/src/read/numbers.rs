@@ -71,8 +71,8 @@ impl HighestNumbers {
     /// Adds the transactions that a part of the index has at or before `position`.
     fn add_part(&mut self, part: &Part, position: u64) -> Result<(), StoreError> {
         if part.last < position {
-            // The whole part counts, so its labels are enough. A label lacks the time of its highest number.
-            // Its oldest time stands in, which can only make a later gap look older.
+            // The whole part counts, so each label's highest number is enough. The index lacks the time of
+            // that number. The label's oldest time stands in, which can only make a later gap look older.
             for label in part.table().label_rows(0..part.table().label_count())? {
                 let number = DatedNumber { sequence: label.highest_sequence, published: label.oldest };
                 self.raise(stream_of(&label), number);
@@ -110,8 +110,8 @@ pub(crate) fn read_highest(
         // was missed. A range that ends by `last_unnumbered` is ignored, because a higher number of its
         // stream may be gone without a record.
         if first_position <= position && last_position > last_unnumbered {
-            highest
-                .raise(range.stream, DatedNumber { sequence: range.numbers.1, published: range.published });
+            let (_, sequence) = range.numbers;
+            highest.raise(range.stream, DatedNumber { sequence, published: range.published });
         }
     }
     for part in view.parts().iter().filter(|part| part.first <= position) {

@@ -55,7 +55,7 @@ pub(crate) fn inspect_ranges(
 /// Lists the open registers with their totals. The first call counts them from the index; the writer then
 /// keeps the cached totals up to date.
 pub(crate) fn list_open_registers(shared: &Shared) -> Result<OpenRegisterList, StoreError> {
-    let _turn = shared.open_count.lock();
+    let _one_count_at_a_time = shared.open_count.lock();
     let mut contents = shared.contents.lock();
     if let Some(list) = contents.open_totals.list() {
         return Ok(list);
@@ -201,16 +201,16 @@ pub(crate) fn has_open_register(
     name: &str,
     origin: Option<PeerId>,
 ) -> Result<bool, StoreError> {
-    let counts = |publisher: PeerId| origin.is_none_or(|origin| origin == publisher);
+    let is_wanted = |publisher: PeerId| origin.is_none_or(|origin| origin == publisher);
     let contents = shared.contents.lock();
-    if contents.state.removed.publishers_of(name).any(counts) {
+    if contents.state.removed.publishers_of(name).any(is_wanted) {
         return Ok(true);
     }
     let view = contents.view.clone();
     drop(contents);
     let register = RegisterKey { is_private: false, id: RegisterId::of_open(name) };
     for part in view.parts().iter().rev() {
-        if part.labels_of(register)?.iter().any(|label| counts(label.origin)) {
+        if part.labels_of(register)?.iter().any(|label| is_wanted(label.origin)) {
             return Ok(true);
         }
     }

@@ -34,12 +34,10 @@ pub(crate) struct KeptFiles {
     pub(crate) journal: Option<PathBuf>,
 }
 
-/// What is known of the damage in one segment.
 #[derive(Default)]
 struct SegmentDamage {
     /// The positions of the damaged transactions that are known to be in this segment.
     positions: RoaringTreemap,
-    /// Whether the disk failed to read some of the segment's pages.
     has_read_errors: bool,
 }
 
@@ -82,7 +80,7 @@ impl Findings {
         self.add_fault(kind, message);
     }
 
-    /// Adds what the scan of a segment has found.
+    /// Adds a fault for each byte range in `damage`, and notes the ids of the scan's incomplete transactions.
     pub(crate) fn add_damage(&mut self, segment: FileName, damage: &[Range<u64>], scanned: &ScannedSegment) {
         for Range { start, end } in damage {
             let file = segment.with_extension(SEGMENT);
@@ -182,20 +180,21 @@ impl Findings {
         self.lost.iter().take(LISTED_MAX).map(describe).collect()
     }
 
-    /// If transactions were lost, keeps the damaged segments under a second name, so that their bytes survive
-    /// compaction.
+    /// If transactions were lost, links the damaged segments into the folder `damaged/`, so that their bytes
+    /// survive compaction. Not all may be kept, so each is classified by whether it may have an *only copy*:
+    /// a lost transaction of the outbox.
     pub(crate) fn keep_damaged_segments(&mut self, folder: &Folder) {
         if self.lost_count() == 0 {
             return;
         }
-        let located =
-            self.damaged_segments.values().fold(RoaringTreemap::new(), |all, one| all | &one.positions);
+        let traced =
+            self.damaged_segments.values().fold(RoaringTreemap::new(), |all, damage| all | &damage.positions);
         // A lost transaction that cannot be traced to a segment may be in any of them. If its id is unknown
         // too, it may have been the only copy: the record that added it to the outbox may also be lost.
-        let only_copy_may_be_anywhere = self.more_may_be_lost
-            || (&self.lost - located).iter().any(|position| {
-                self.lost_from_outbox.contains(position) || !self.ids.contains_key(&position)
-            });
+        let may_be_only_copy =
+            |position: u64| self.lost_from_outbox.contains(position) || !self.ids.contains_key(&position);
+        let only_copy_may_be_anywhere =
+            self.more_may_be_lost || (&self.lost - traced).iter().any(may_be_only_copy);
         let classify = |damage: &SegmentDamage| {
             let has_only_copy = !damage.positions.is_disjoint(&self.lost_from_outbox);
             if !has_only_copy && !only_copy_may_be_anywhere {
@@ -213,7 +212,7 @@ impl Findings {
             folder,
             segments.iter().map(|(name, damage)| (classify(damage), **name)).collect(),
         );
-        if (1..segments.len()).contains(&kept.len()) {
+        if !kept.is_empty() && kept.len() < segments.len() {
             self.notes.push(format!("{} of the {} damaged segments are kept", kept.len(), segments.len()));
         }
         self.kept.data = kept.into_iter().next();

@@ -23,10 +23,8 @@ pub(crate) struct Listing {
     pub(crate) store: u64,
     /// The segments, each with its length in bytes.
     pub(crate) segments: BTreeMap<FileName, u64>,
-    /// The index files of the sealed segments.
     pub(crate) tables: BTreeSet<FileName>,
     pub(crate) snapshots: BTreeSet<FileName>,
-    /// The files that repeat the state changes and transaction ids of the newest segments, in case of damage.
     pub(crate) outlines: BTreeSet<FileName>,
     /// The size of all snapshot files together.
     pub(crate) snapshot_bytes: u64,
@@ -42,10 +40,10 @@ impl Listing {
     /// `directory` is the state directory, for error messages.
     pub(crate) fn read(folder: &Folder, directory: &Path) -> Result<Self, OpenError> {
         let files = folder.list().map_err(|error| error.to_open_error(directory))?;
-        let numbered =
+        let numbers_after =
             |prefix| files.keys().filter_map(move |file| file.strip_prefix(prefix)?.parse::<u64>().ok());
         let path = folder.path().display();
-        if let Some(found) = numbered(FORMAT_PREFIX).max().filter(|found| *found > FORMAT) {
+        if let Some(found) = numbers_after(FORMAT_PREFIX).max().filter(|found| *found > FORMAT) {
             return Err(OpenError::Unusable(format!(
                 "the store {path} has format {found}, this program reads formats up to {FORMAT}: run the newer sorcha-peer that wrote it, or start with an empty state directory"
             )));
@@ -80,7 +78,7 @@ impl Listing {
             outlines: named(OUTLINE).map(|(name, _)| name).filter(|name| name.store == store).collect(),
             snapshot_bytes: named(SNAPSHOT).map(|(_, length)| length).sum(),
             tail: tail.filter(|tail| tail.store == store),
-            lookups: numbered(LOOKUP_PREFIX).collect(),
+            lookups: numbers_after(LOOKUP_PREFIX).collect(),
             unfinished: files.keys().filter(|file| file.ends_with(UNFINISHED_SUFFIX)).cloned().collect(),
         })
     }

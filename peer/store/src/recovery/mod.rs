@@ -47,7 +47,6 @@ pub(crate) struct Rescan {
     pub(crate) numbers: BTreeSet<u64>,
 }
 
-/// A store as it was found.
 pub(crate) struct Loaded {
     pub(crate) contents: Contents,
     /// The length of the open segment, to which the writer appends, without a last write that a crash has

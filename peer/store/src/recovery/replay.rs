@@ -1,17 +1,17 @@
 //! Replays the records after the last snapshot to rebuild the store's state, and works out which records are
 //! missing.
 //!
-//! Damaged records are taken from the segment's outline. Without an outline, the lost transactions can still
-//! be counted, because positions are consecutive between two starts of the peer. If position 7 is followed by
-//! damage and then by position 10, the damaged bytes held 8 and 9. For the end of the log, the file `tail`
-//! gives the last position. Such positions are *claimed*: they are noted as held, and the caller finds them
-//! lost because no segment has their records.
+//! Damaged records are taken from the segment's outline (`apply_outline`). Without an outline, the lost
+//! transactions can still be counted, because positions are consecutive between two starts of the peer. If
+//! position 7 is followed by damage and then by position 10, the damaged bytes held 8 and 9. For the end of
+//! the log, the file `tail` gives the last position. The replay *claims* such positions (`claim_up_to`): it
+//! notes them as held, and the caller finds them lost because no segment has their records.
+//!
+//! A crash can leave the last group incomplete, which looks like damage. Bytes are known to have been synced,
+//! and perhaps acknowledged, only if `tail` includes them or a later group follows (`assess_damage`).
 //!
 //! In the findings, `FaultKind::Envelope` stands for the records of transactions, `Journal` for the end of
 //! the log, and `Database` for the snapshot.
-//!
-//! A crash can leave the last group incomplete, which looks like damage. Bytes are known to have been synced,
-//! and perhaps acknowledged, only if `tail` includes them or a later group follows.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -38,7 +38,6 @@ const RECORD_BYTES_MIN: u64 = 100;
 /// group.
 const SEGMENT_TRANSACTIONS_MAX: u64 = 1 << 17;
 
-/// How the log ends.
 pub(super) struct Ending {
     /// Whether the writer can append to the last segment: it has no damage, except perhaps an incomplete end,
     /// which is cut off.
@@ -63,19 +62,18 @@ pub(super) struct Replay<'a> {
     pub(super) findings: &'a mut Findings,
     folder: &'a Arc<Folder>,
     outlines: &'a BTreeSet<FileName>,
-    /// Caches the last outline that was read.
-    outline: Option<(FileName, Arc<Outline>)>,
+    cached_outline: Option<(FileName, Arc<Outline>)>,
     state: State,
     tail: Option<Tail>,
     /// Whether the replay starts from a snapshot or from the untouched beginning of the log. Otherwise a gap
     /// in the positions proves no loss, because retention may have removed those transactions.
     has_history: bool,
     last_segment: Option<FileName>,
-    /// The number of the segment that is expected next.
     next_segment: u64,
     /// The length of the segment that was read before, if that is the one before `next_segment`.
     previous_bytes: Option<u64>,
-    /// An upper bound on the transactions in the damaged or missing bytes since the last known position.
+    /// An upper bound on the transactions in the damaged or missing bytes since the last known position. No
+    /// more positions than this are claimed for those bytes.
     missing_max: u64,
     /// The offset at which the group that is being read begins.
     group_offset: u64,
@@ -110,7 +108,7 @@ impl<'a> Replay<'a> {
             findings,
             folder,
             outlines: &listing.outlines,
-            outline: None,
+            cached_outline: None,
             group_offset: 0,
             synced_head: state.positions.head,
             state,
@@ -167,7 +165,8 @@ impl<'a> Replay<'a> {
     fn assess_damage(&mut self, name: FileName, length: u64, scanned: &ScannedSegment) {
         let has_read_errors = !scanned.unreadable_pages.is_empty();
         let tail = self.tail.filter(|tail| tail.segment >= name.number);
-        let is_last = Some(name) == self.last_segment && tail.is_none_or(|tail| tail.segment == name.number);
+        let had_successor = tail.is_some_and(|tail| tail.segment > name.number);
+        let is_last = Some(name) == self.last_segment && !had_successor;
         let synced_bytes =
             if is_last { self.group_offset.max(tail.map_or(0, |tail| tail.segment_bytes)) } else { length };
         // Damage in synced bytes is certain. Damage after them may be a write that a crash has interrupted.
@@ -192,12 +191,10 @@ impl<'a> Replay<'a> {
             self.synced_head = u64::MAX;
         }
         let is_only_end_damaged = doubtful.iter().all(|range| range.start == scanned.intact_bytes);
-        self.continues_last_segment = is_last
-            && name.revision == 0
-            && certain.is_empty()
-            && is_only_end_damaged
-            && synced_bytes <= length
-            && scanned.incomplete.is_empty();
+        let has_all_synced_bytes = certain.is_empty() && synced_bytes <= length;
+        let is_intact = has_all_synced_bytes && is_only_end_damaged && scanned.incomplete.is_empty();
+        let is_rewritten = name.revision > 0;
+        self.continues_last_segment = is_last && !is_rewritten && is_intact;
     }
 
     /// Describes a move before it is applied. Returns `None` if the transaction was neither missing nor set
@@ -246,14 +243,15 @@ impl<'a> Replay<'a> {
         let missing_max = self.missing_max;
         for item in outline.items[first..].iter().take_while(|item| item.offset < bytes.end) {
             // The outline may lack records: those that an older store wrote without an outline, or the last
-            // ones before a power failure.
+            // ones before a power failure. So allow a whole segment's positions to be claimed before an item.
             self.missing_max = missing_max.max(SEGMENT_TRANSACTIONS_MAX);
             if let Some(change) = item.as_change() {
                 self.apply(change, name, bytes.end);
             } else if item.transaction_id().is_some() {
                 self.claim_up_to(item.position.saturating_sub(1), bytes.end);
                 let mut placement = item.placement();
-                // A transaction that was set aside keeps the record that it still has.
+                // If the damaged record moved a set-aside transaction, the old record is still there. Ignore
+                // the move, so that the transaction keeps that record.
                 placement.moved_from.take_if(|from| self.state.positions.set_aside.contains(*from));
                 self.state.add_transaction(item.position, placement);
             }
@@ -263,13 +261,13 @@ impl<'a> Replay<'a> {
 
     /// The outline of the first `synced_bytes` of a segment. Consecutive calls for one segment read it once.
     fn read_outline(&mut self, name: FileName, synced_bytes: u64) -> Arc<Outline> {
-        if let Some((cached_name, outline)) = &self.outline
+        if let Some((cached_name, outline)) = &self.cached_outline
             && *cached_name == name
         {
             return Arc::clone(outline);
         }
         let outline = Arc::new(Outline::read(self.folder, name, synced_bytes));
-        self.outline = Some((name, Arc::clone(&outline)));
+        self.cached_outline = Some((name, Arc::clone(&outline)));
         outline
     }
 

@@ -18,7 +18,6 @@ pub(crate) struct ScannedSegment {
     pub(crate) incomplete: Vec<Row>,
     /// The byte ranges without an intact record.
     pub(crate) damage: Vec<Range<u64>>,
-    /// How many bytes were scanned.
     pub(crate) bytes: u64,
     /// Where the last intact record ends.
     pub(crate) intact_bytes: u64,

@@ -66,7 +66,7 @@ struct RunningCompaction {
 
 /// The sizes from which the room for each purpose is computed.
 struct Account {
-    file: ReserveFile,
+    placeholder: ReserveFile,
     /// The size of the reserve. It is less than [`Self::wanted_reserve_bytes`] only if the disk has been too
     /// full for the reserve to grow that far.
     reserve_bytes: u64,
@@ -77,7 +77,6 @@ struct Account {
     store_bytes: u64,
     /// The size of both copies of the last snapshot together.
     snapshot_bytes: u64,
-    /// The sum of all loans.
     lent_bytes: u64,
     compaction: Option<RunningCompaction>,
     /// Set during an import: the bytes that indices must leave free for the rest of the imported log. An
@@ -97,7 +96,7 @@ impl Account {
     /// The free bytes plus those of the placeholder file. What a running compaction has written counts as
     /// free.
     fn available_bytes(&self, space: DiskSpace) -> u64 {
-        let bytes = space.free_bytes.saturating_add(self.file.bytes());
+        let bytes = space.free_bytes.saturating_add(self.placeholder.bytes());
         self.compaction
             .map_or(bytes, |running| running.available_bytes.min(bytes.saturating_add(running.bytes)))
     }
@@ -111,9 +110,11 @@ impl Account {
             (_, Some(_)) => beyond(0),
             (Purpose::Transactions, None) => {
                 let spare = beyond(HEADROOM_BYTES + START_BYTES + self.snapshot_bytes);
-                // While the store is smaller than a segment, each byte of a transaction adds one byte to the
-                // reserve, so only half of the spare bytes can be used.
-                spare.saturating_sub(self.segment_bytes).max(spare.saturating_sub(self.store_bytes) / 2)
+                // `spare` must also cover one compaction, which copies a segment or the whole store,
+                // whichever is smaller. In a small store, each new byte thus takes two bytes of `spare`.
+                let in_large_store = spare.saturating_sub(self.segment_bytes);
+                let in_small_store = spare.saturating_sub(self.store_bytes) / 2;
+                in_large_store.max(in_small_store)
             }
             (Purpose::Index, None) => beyond(self.reserve_bytes.max(START_BYTES) + CURSOR_BYTES),
             (Purpose::Records, None) => beyond(self.reserve_bytes.max(START_BYTES) + SLACK_BYTES),
@@ -138,10 +139,10 @@ impl Room {
     /// Creates the account for the store in `folder`. It does not create the placeholder file before
     /// [`Self::measure_store`] is called.
     pub(crate) fn new(folder: &Path, gauge: Gauge) -> Self {
-        let file = ReserveFile::find(folder);
+        let placeholder = ReserveFile::find(folder);
         let account = Account {
-            reserve_bytes: file.bytes(),
-            file,
+            reserve_bytes: placeholder.bytes(),
+            placeholder,
             segment_bytes: 0,
             store_bytes: 0,
             snapshot_bytes: 0,
@@ -168,7 +169,7 @@ impl Room {
         let space = self.space();
         // Near the limit, the placeholder's real size matters, and an administrator may have deleted it.
         if space.is_some_and(|space| space.free_bytes < HEADROOM_BYTES + account.reserve_bytes) {
-            account.file.measure();
+            account.placeholder.measure();
         }
         let bytes = space.map_or(u64::MAX, |space| account.bytes_for(Purpose::Transactions, space));
         self.last_transaction_bytes.store(bytes, Ordering::Relaxed);
@@ -236,7 +237,7 @@ impl Room {
         let has_grown = account.store_bytes > estimate_before;
         account.store_bytes = if has_grown { account.store_bytes.max(measured) } else { measured };
         account.segment_bytes = segment_bytes;
-        account.file.measure();
+        account.placeholder.measure();
         self.refill_reserve(&mut account);
     }
 
@@ -276,7 +277,7 @@ impl Room {
                 needed_bytes += bytes;
             }
             if space.free_bytes < needed_bytes {
-                account.file.resize(0);
+                account.placeholder.resize(0);
             }
         }
         Loan { room: self, bytes, borrower }
@@ -294,7 +295,7 @@ impl Room {
         let possible_bytes = account.reserve_bytes.max(available_bytes.saturating_sub(CURSOR_BYTES));
         account.reserve_bytes = account.wanted_reserve_bytes().min(possible_bytes);
         let bytes = account.reserve_bytes.min(available_bytes);
-        account.file.resize(bytes);
+        account.placeholder.resize(bytes);
         self.last_reserve_bytes.store(bytes, Ordering::Relaxed);
     }
 }

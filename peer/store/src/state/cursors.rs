@@ -1,9 +1,11 @@
 //! Named cursors: what a subscriber has acknowledged, and which transactions it wants.
 //!
-//! A cursor is a position up to which everything is acknowledged, and runs of further positions that were
-//! acknowledged out of order. It has such a track for each filter with which it was read. Its replica has
-//! those filters and the parked transactions. If other peers keep the cursor too, the replica also has the
-//! progress in sequence numbers.
+//! Progress is a position up to which everything is acknowledged, and the runs `ahead` of it that were
+//! acknowledged out of order. A cursor has one such progress, called a track, for each filter with which it
+//! was read. Its `first` track is stored apart from the `further` ones.
+//!
+//! The cursor's replica has the `history` of those filters, and the parked transactions. If other peers keep
+//! the cursor too, the replica also has the progress in sequence numbers.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -58,7 +60,7 @@ impl Cursor {
     }
 }
 
-/// The acknowledged positions of one track in a record.
+/// Decodes one track of a record. `bounds` has the first and the last position of each run, in turn.
 pub(crate) fn read_state(position: u64, bounds: &[u64]) -> CursorState {
     let ahead = bounds.as_chunks().0.iter().map(|[from, to]| (*from, *to));
     let mut state = CursorState::at(position);
@@ -66,7 +68,6 @@ pub(crate) fn read_state(position: u64, bounds: &[u64]) -> CursorState {
     state
 }
 
-/// The record of a replica's update.
 pub(crate) fn to_replica_record(
     name: &str,
     update: &CursorReplica,
@@ -79,7 +80,7 @@ pub(crate) fn to_replica_record(
     }
 }
 
-/// The name under which the losses list a track. No cursor has a space in its name.
+/// A track's key in `Losses`, such as "orders 2". No cursor has a space in its name.
 pub(super) fn name_track(cursor: &str, track: TrackId) -> String {
     if track == TrackId::FIRST { cursor.to_owned() } else { format!("{cursor} {}", track.0) }
 }

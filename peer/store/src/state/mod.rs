@@ -55,7 +55,9 @@ pub(crate) struct State {
     pub(crate) cursors: Cursors,
     pub(crate) registers: Registers,
     pub(crate) erasures: Erasures,
+    /// Tracks the texts that say why a transaction was parked. Such a *reason* may quote an erased body.
     pub(crate) reasons: ReasonFiles,
+    /// What is remembered of the transactions that retention has removed.
     pub(crate) removed: Removed,
     pub(crate) losses: Losses,
     /// The encoded records of other peers. After a restart, they let the peer find its network without its
@@ -267,8 +269,8 @@ impl State {
             || self.removed.has_match(from, filter, |name| self.registers.id_of(name).is_some(), is_passed)
     }
 
-    /// Idempotency keys that were accepted before the returned time have expired. A key that was accepted
-    /// after `now` has never expired.
+    /// Idempotency keys that were accepted before the returned time have expired. The added millisecond makes
+    /// a key expire when it is exactly `key_age_ms` old.
     pub(crate) fn keys_from(&self, now: WallTime) -> WallTime {
         WallTime::from_unix_ms((now.as_unix_ms() + 1).saturating_sub(self.key_age_ms))
     }

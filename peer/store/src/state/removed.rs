@@ -26,7 +26,6 @@ use crate::log::range_record::RangesRecord;
 /// has fewer).
 const LABELS_MAX: usize = 8192;
 
-/// The origin and the register of removed transactions.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Label {
     origin: PeerId,
@@ -191,7 +190,8 @@ impl Removed {
             .map(|key| key.origin)
     }
 
-    /// Whether a transaction that matches a filter may have been removed at or after `from`.
+    /// Whether a transaction that matches a filter may have been removed at or after `from`. A label is
+    /// ignored if `is_passed` is true for its origin, its register and its last removed position.
     ///
     /// A name in the filter means the private register if `is_private_name` says so, and otherwise the open
     /// one. Both can exist, because an older store may have open transactions under the name of a private
@@ -208,10 +208,13 @@ impl Removed {
             filter.matches_origin(origin)
                 && (filter.matches_all_registers() || is_named() || matches_any(&filter.patterns, register))
         };
-        self.last_unknown >= from.max(1)
-            || self.last_positions.iter().any(|(key, last)| {
-                last.position >= from && matches(key) && !is_passed(&key.origin, &key.register, last.position)
-            })
+        let has_unknown = self.last_unknown > 0 && self.last_unknown >= from;
+        let is_missed = |(label, last): (&Label, &LastRemoved)| {
+            last.position >= from
+                && matches(label)
+                && !is_passed(&label.origin, &label.register, last.position)
+        };
+        has_unknown || self.last_positions.iter().any(is_missed)
     }
 }
 

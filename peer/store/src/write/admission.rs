@@ -25,11 +25,9 @@ const REMINDER_BYTES: u64 = 256 * 1024;
 /// reserve.
 fn find_purpose(shared: &Shared, operation: &WriteOperation) -> Option<Purpose> {
     match operation {
-        // `PersistHeader` and `TakeBack` also add a transaction to the store.
         WriteOperation::Persist { .. }
         | WriteOperation::PersistHeader { .. }
         | WriteOperation::TakeBack(_) => Some(Purpose::Transactions),
-        // These add no transaction.
         WriteOperation::Replace(_) | WriteOperation::Acknowledge { .. } | WriteOperation::SaveRecord(_) => {
             Some(Purpose::Records)
         }

@@ -42,7 +42,6 @@ pub(super) struct Written {
 pub(crate) struct Appender {
     name: FileName,
     writer: SegmentWriter,
-    /// Repeats the segment's state changes and transaction ids in a second file, in case of damage.
     outline: OutlineWriter,
     maker: EntryMaker,
     /// The number of transactions and separately written idempotency keys in the open segment.
@@ -51,6 +50,7 @@ pub(crate) struct Appender {
     newest: WallTime,
     /// The latest publication time of the transactions in the sealed segments.
     newest_sealed: WallTime,
+    /// The file `tail`, which notes where the log ends, so that a start notices a truncated log.
     tail: FileWriter,
     /// The last group has failed. Further failures are not logged until a group succeeds.
     is_failing: bool,
@@ -123,6 +123,7 @@ impl Appender {
                 io::ErrorKind::FileTooLarge.into(),
             ));
         }
+        // Padding is filler after the last record. It makes syncs cheaper, but takes disk space.
         self.writer.may_pad = length_before + PADDING_BYTES_MAX <= shared.limits.segment_bytes
             && !shared.folder.room.is_nearly_full();
         let committed = self.writer.commit(records).or_else(|error| {

@@ -17,7 +17,7 @@ use crate::shared::Shared;
 use crate::state::cursors::{CURSORS_MAX, Cursor, to_replica_record};
 use crate::types::CursorChange;
 
-/// Most runs that a cursor may have acknowledged beyond its position. They take 64 KiB, and are twice what a
+/// Most runs that a cursor may have acknowledged out of order. They take 64 KiB, and are twice what a
 /// subscription holds back.
 const CURSOR_RUNS_MAX: usize = 4096;
 /// An export that does not change the replica is recorded only once it has advanced by this many positions.
@@ -83,8 +83,9 @@ impl CursorPlanner<'_> {
         Ok(())
     }
 
-    /// Changes a cursor and its replica. Returns false, and changes nothing, if a cursor with a greater
-    /// identity has taken the name.
+    /// Merges the change's `update` into a cursor's replica, and adds its `positions` to one `track`. A new
+    /// cursor begins after `start`. Returns false, and changes nothing, if a cursor with a greater identity
+    /// has taken the name.
     pub(super) fn change(&mut self, name: &str, change: &CursorChange) -> Result<bool, StoreFault> {
         let CursorChange { update, start, track, positions, exported_to } = change;
         let stored = self.shared.contents.lock().state.cursors.replica(name).cloned();
@@ -117,7 +118,7 @@ impl CursorPlanner<'_> {
     }
 
     /// Merges `update` into the `present` replica and returns the result. Adds a record if the replica
-    /// changes, or an export is due.
+    /// changes, or if `exported_to`, the position up to which `track` is exported, has advanced far enough.
     ///
     /// This record must precede the record of the cursor's positions, which may acknowledge transactions that
     /// the update parks.
@@ -129,13 +130,14 @@ impl CursorPlanner<'_> {
         track: TrackId,
         exported_to: u64,
     ) -> Arc<CursorReplica> {
-        let is_empty = *update == CursorReplica::empty(update.identity);
+        let is_update_empty = *update == CursorReplica::empty(update.identity);
         let recorded =
             self.shared.contents.lock().state.cursors.exported_to(name).get(&track).copied().unwrap_or(0);
         let is_export_due = exported_to.saturating_sub(recorded) >= UNRECORDED_EXPORT_MAX;
-        if let Some(present) = present
-            .as_ref()
-            .filter(|present| is_empty && !is_export_due && present.identity == update.identity)
+        if let Some(present) = &present
+            && present.identity == update.identity
+            && is_update_empty
+            && !is_export_due
         {
             return Arc::clone(present);
         }
@@ -152,11 +154,12 @@ impl CursorPlanner<'_> {
             let record = to_replica_record(name, update, [(track, exported_to)].into());
             // Write the record twice if losing it would make the cursor skip a transaction, so that one
             // flipped bit cannot cause that. `history` has the filters with which the cursor was read.
-            if present.is_none_or(|old| {
+            let is_critical = present.is_none_or(|old| {
                 old.identity != merged.identity
                     || old.parked != merged.parked
                     || old.history != merged.history
-            }) {
+            });
+            if is_critical {
                 self.group.add_change(Change::MergeReplica(record.clone()));
             }
             self.group.add_change(Change::MergeReplica(record));

@@ -1,6 +1,5 @@
-//! A *group* is a batch of write operations that share one append to the log and one sync. To *plan* an
-//! operation is to turn it into records. The writer thread collects those records here, together with their
-//! effects on the index, and `publish` applies both after the sync.
+//! The group that the writer thread is collecting. To *plan* an operation is to turn it into records. The
+//! group has those records and their effects on the index, and `publish` applies both after the sync.
 //!
 //! Planning sees the store as it was before the group. An operation that depends on the group's writes, such
 //! as a second write of the same transaction, therefore *conflicts* with the group and begins the next one.
@@ -27,7 +26,6 @@ pub(super) struct IndexChanges {
     pub(super) oldest_private: Vec<(RegisterId, WallTime)>,
 }
 
-/// The records of one group, and what planning them has found out.
 #[derive(Default)]
 pub(super) struct Group {
     pub(super) records: Vec<Record>,

@@ -90,9 +90,9 @@ impl Writer {
         group.records.reserve(requests.len());
         group.footprint.ids.reserve(requests.len());
         for (Request { operation, reply }, refusal) in requests.into_iter().zip(refusals) {
-            let is_alone =
+            let needs_own_segment =
                 refusal.is_none() && self.shared.limits.needs_own_segment(operation.bytes() as u64);
-            if is_alone || group.conflicts_with(&operation) {
+            if needs_own_segment || group.conflicts_with(&operation) {
                 self.commit(group, std::mem::take(&mut replies));
                 group = self.begin_group();
             }
@@ -110,7 +110,7 @@ impl Writer {
                 group = self.begin_group();
                 outcome = fault.map_or_else(|| self.plan(&operation, &mut group), Err);
             }
-            group.is_closed |= is_alone;
+            group.is_closed |= needs_own_segment;
             replies.extend(reply.map(|reply| (reply, outcome)));
         }
         self.commit(group, replies);

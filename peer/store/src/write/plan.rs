@@ -1,5 +1,6 @@
 //! *Plans* a write operation: turns it into log records, and adds them to the group. An operation that is
-//! refused or fails adds nothing to the group.
+//! refused or fails adds nothing to the group. `Planner::plan` dispatches by the kind of operation. The
+//! records take effect only when the writer thread has synced the group.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -92,8 +93,8 @@ impl Planner<'_> {
             WriteOperation::SaveRegister { update, own } => {
                 match update.participation {
                     Participation::Left => self.discard_register(update)?,
-                    // A suspension sets all transactions aside, although this peer's own stay valid. `None`
-                    // keeps them from returning to the outbox.
+                    // This peer had no room to record an erasure, so all transactions are set aside. Its own
+                    // are still valid, and `None` keeps them from returning to the outbox.
                     Participation::Suspended => self.save_register(update, None)?,
                     Participation::Declared | Participation::Resumed => self.save_register(update, *own)?,
                 }
@@ -203,8 +204,9 @@ impl Planner<'_> {
         let search = if source.is_client() { Search::Recent } else { Search::All };
         let earlier = self.shared.lookup().find_key(&digest, search)?.filter(|earlier| {
             let state = &self.shared.contents.lock().state;
-            accepted.as_unix_ms().saturating_sub(earlier.accepted.as_unix_ms()) < state.key_age_ms
-                && !state.positions.lost.contains(earlier.position)
+            let age_ms = accepted.as_unix_ms().saturating_sub(earlier.accepted.as_unix_ms());
+            // A key is free again once it has expired, or if the disk has lost its transaction.
+            age_ms < state.key_age_ms && !state.positions.lost.contains(earlier.position)
         });
         let is_new = earlier.is_none() && self.group.footprint.keys.insert(digest);
         // The key belongs to another transaction, either a stored one or an earlier one of this group.
@@ -213,7 +215,7 @@ impl Planner<'_> {
         Ok(is_new.then_some(digest))
     }
 
-    /// Replaces the envelope of a stored transaction by that of a later publication.
+    /// Replaces the envelope of a stored transaction that its origin has republished.
     fn replace(&mut self, envelope: &Arc<Envelope>) -> Planned {
         let id = envelope.id();
         let Some(found) = self.shared.find_held(&id)? else {
@@ -290,8 +292,8 @@ impl Planner<'_> {
         })
     }
 
-    /// Takes transactions out of the outbox, and deletes those among them that are set aside. Ignores a key
-    /// whose publication time differs from that of the stored transaction.
+    /// Takes transactions out of the outbox, and deletes those among them that are set aside. Each key is an
+    /// id with a publication time, and is ignored if the stored transaction has another time.
     fn remove_from_outbox(&mut self, keys: &[SyncKey]) -> Result<(), StoreError> {
         let mut positions = RoaringTreemap::new();
         let mut deleted = Vec::new();

@@ -21,16 +21,17 @@ pub(super) fn publish(shared: &Shared, group: &Group, written: &Written) {
         // Wake the readers that wait for these lost transactions.
         shared.damage.note_returned(missing_before - missing.len(), missing);
     }
-    let is_whole_again = missing_before > 0 && missing.is_empty() && !written.entries.is_empty();
+    let have_all_returned = missing_before > 0 && missing.is_empty() && !written.entries.is_empty();
     update_recent_log(shared, group, head_before);
     let head = contents.state.positions.head;
     drop(contents);
-    if is_whole_again {
+    if have_all_returned {
         tracing::info!("every damaged transaction that was known to be missing is restored");
     }
     shared.counters.disk_bytes.fetch_add(written.bytes, Ordering::Relaxed);
     shared.counters.removed.fetch_add(group.index.expired, Ordering::Relaxed);
     // Subscriptions also deliver erasures, so an erasure wakes them even if the head has not moved.
+    // An erasure closes its group, so other groups need not be searched.
     let has_erasure = group.is_closed
         && group.records.iter().any(|record| matches!(record, Record::Change(Change::SaveErasure(_))));
     shared.head.send_if_modified(|known| {

@@ -16,8 +16,8 @@ use crate::log::change::Removal;
 use crate::log::range_record::RangesRecord;
 use crate::state::removed::Removed;
 
-/// The record of removing `expired`, and of accepting nothing older than `floor` from now on. `visible` are
-/// those of `expired` that readers could see; no reader misses the others.
+/// The record of removing `expired`, and of accepting nothing older than `floor` from now on. `visible` is
+/// `expired` without the transactions that were set aside, which no reader misses.
 pub(super) fn describe_removal(
     view: &View,
     expired: &[Entry],
@@ -72,7 +72,7 @@ fn record_ranges(view: &View, entries: &[&Entry], is_partial: bool) -> RangesRec
         ranges.extend(entries.into_iter().zip(numbers).map(|(entry, numbered)| to_range(entry, numbered)));
     }
     RemovedRange::join_all(&mut ranges);
-    // These two belong only in a snapshot of all ranges, which may have lost some.
+    // These two describe ranges that the store has forgotten. Only a snapshot sets them.
     let evicted = EvictedRanges::default();
     let last_unnumbered = 0;
     RangesRecord::new(&ranges, evicted, last_unnumbered)

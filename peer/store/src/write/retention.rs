@@ -5,7 +5,7 @@
 //! to stay away. Transactions in the outbox are never removed. For the others, the rule depends on their
 //! register:
 //!
-//! - A private register has a cut-off time of its own.
+//! - A private register has its own expiry time. Its transactions from before that time are removed.
 //! - The open registers share the floor. An open transaction is removed if it is below the floor, or if it is
 //!   the oldest while the open transactions exceed `limits.bytes_max`. `limits.keep_from` protects recent
 //!   transactions from both.
@@ -47,12 +47,12 @@ pub(super) fn plan_step(
     let view = contents.view.clone();
     let outbox = contents.state.outbox.clone();
     let old_floor = contents.state.floor;
-    let with_oldest = private
+    // For each register with something to remove: the times from its oldest transaction to its expiry time.
+    let due: BTreeMap<RegisterId, Range<WallTime>> = private
         .iter()
-        .map(|(register, before)| (*register, (contents.private.get(*register).oldest, *before)));
-    // For each register with something to remove: its oldest publication time, and its cut-off time.
-    let due: BTreeMap<RegisterId, (WallTime, WallTime)> =
-        with_oldest.filter(|(_, (oldest, before))| oldest < before).collect();
+        .map(|(register, before)| (*register, contents.private.get(*register).oldest..*before))
+        .filter(|(_, times)| !times.is_empty())
+        .collect();
     drop(contents);
 
     let mut step = RetentionStep { floor: limits.floor(old_floor), removed: 0, more: false };
@@ -60,9 +60,9 @@ pub(super) fn plan_step(
     let open_count = expired.len();
     let mut oldest_private = Vec::new();
     let is_spared = |row: &Row| outbox.contains(row.position) || !may_remove(&row.key.id);
-    for (register, (oldest, before)) in due {
+    for (register, times) in due {
         let limit = STEP_TRANSACTIONS_MAX - (expired.len() - open_count);
-        let found = find_private(&view, is_spared, register, oldest..before, limit)?;
+        let found = find_private(&view, is_spared, register, times, limit)?;
         expired.extend(found.expired);
         oldest_private.push((register, found.oldest_left));
         if found.has_more {
@@ -196,15 +196,16 @@ fn find_private(
         }
         while let Some(found) = part.next_row(Order::Register, &mut ranks, |position| part.keeps(position))? {
             let published = found.row.key.published;
+            let has_expired = published < times.end;
             let must_stay = is_spared(&found.row);
-            if published < times.end && !must_stay && step.expired.len() < limit {
+            if has_expired && !must_stay && step.expired.len() < limit {
                 step.expired.push(labels.entry(part.table(), found)?);
                 continue;
             }
             step.oldest_left = step.oldest_left.min(published);
-            // Continue past an expired transaction that stays only because it is spared.
-            if published >= times.end || !must_stay {
-                step.has_more |= published < times.end;
+            // Rows are sorted by time, so only a spared one can be followed by further rows to remove.
+            if !has_expired || !must_stay {
+                step.has_more |= has_expired;
                 break;
             }
         }

@@ -26,8 +26,8 @@ pub(super) fn find_lost_position(shared: &Shared, id: &TxId) -> Result<Option<u6
         return Ok(known);
     }
     drop(contents);
-    // The list of losses may lack the id, as when a segment was lost together with its index file. The
-    // lookup, which is the index from ids to positions, may still have it.
+    // The list of losses may lack the id, as when a segment was lost together with its table. The lookup
+    // may still have the id.
     let hint = shared.lookup().position_of(id, Search::All)?;
     Ok(hint.filter(|position| shared.contents.lock().state.losses.missing.contains(*position)))
 }
