@@ -1,5 +1,6 @@
-//! What the peer knows of the time while it handles one input: bounds on the true time, and the trusted time
-//! that a deletion needs.
+//! The wall clock may be wrong, so the peer handles each input with [`TimeBounds`]: the earliest and the
+//! latest that the true time can be. An action that cannot be undone, such as deleting by age, needs a
+//! [`TrustedTime`], which exists only once the clock has run for a while without a jump.
 
 use std::time::Duration;
 
@@ -12,12 +13,11 @@ pub const STEADY_AFTER: Duration = Duration::from_secs(600);
 /// Bounds on the true time. Both equal the wall clock while nothing contradicts it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct TimeBounds {
-    /// The wall clock without a recent jump forward, and no later than the counted time or the time of most
-    /// linked peers.
+    /// The earliest of: the wall clock without a recent jump forward, the time of most linked peers, and the
+    /// *counted time* (the last time on which two clocks agreed, plus this peer's running time since).
     pub earliest: WallTime,
     /// The wall clock, or the time of most linked peers if that is later.
     pub latest: WallTime,
-    /// What the local clock shows.
     pub(crate) wall: WallTime,
     /// The date that a transaction of this peer gets now.
     pub(crate) own_date: WallTime,
@@ -40,7 +40,8 @@ impl TimeBounds {
     }
 
     /// The time for ending a `period`, such as a retention. A period below [`STEADY_AFTER`] shortens the wait
-    /// for a steady clock to that period: whatever was dated before the jump is then really that old.
+    /// for a steady clock. With a retention of one minute, one steady minute is enough: whatever was dated
+    /// before the jump is then really a minute old.
     pub(crate) fn trusted_for(self, period: Duration) -> Option<TrustedTime> {
         let is_steady = self.steady_for >= period.min(STEADY_AFTER);
         let unix_ms = self.earliest.as_unix_ms().saturating_add(self.doubted_jump_ms);

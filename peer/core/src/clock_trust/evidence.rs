@@ -73,8 +73,9 @@ impl ClockTrust {
     /// peer's clock, including this one.
     pub(crate) fn receive_time(&mut self, theirs: WallTime, readings: impl Iterator<Item = Option<Now>>) {
         let now = self.last_reading;
-        let is_settled = self.counted.is_confirmed() && !self.is_date_corrected() && !self.awaits_time();
-        if is_settled && now.wall.ms_after(theirs).unsigned_abs() <= CLOCK_OFFSET_MS_MAX {
+        let is_undisputed = self.counted.is_confirmed() && !self.is_date_corrected() && !self.awaits_time();
+        let do_clocks_agree = now.wall.ms_after(theirs).unsigned_abs() <= CLOCK_OFFSET_MS_MAX;
+        if is_undisputed && do_clocks_agree {
             return;
         }
         // If the jump was a sleep of this machine, the readings from before it are out of date.
@@ -92,8 +93,8 @@ impl ClockTrust {
     /// As [`Self::own_date`], at a time that may be later than the last reading. `None` after a jump, until
     /// the linked peers have had their chance to contradict it.
     pub(crate) fn settled_own_date(&self, now: Now) -> Option<WallTime> {
-        let is_open = has_jumped(self.last_reading, now) || self.own_dates.awaits_comparison(now);
-        (!is_open).then(|| self.own_dates.at(now.wall))
+        let is_in_doubt = has_jumped(self.last_reading, now) || self.own_dates.awaits_comparison(now);
+        (!is_in_doubt).then(|| self.own_dates.at(now.wall))
     }
 
     pub(crate) fn set_certificate_start(&mut self, not_before: WallTime) {
@@ -127,8 +128,8 @@ impl ClockTrust {
         }
     }
 
-    /// The earliest time, but without the wait for a confirmation. It ends a ban, which deletes nothing, and
-    /// may itself keep out the only peer that could confirm the time.
+    /// As `TimeBounds::earliest`, but not limited by the counted time. Bans end by this time: ending a ban
+    /// deletes nothing, and the banned peer may be the only one that could confirm the clock.
     pub(crate) fn presumed_time(&self) -> WallTime {
         let now = self.last_reading;
         now.wall.min(remove_lead(now.wall, self.lead_ms)).min(self.leave_out_recent_jumps(now))

@@ -82,7 +82,8 @@ impl LinkedClocks {
     pub(super) fn find_agreed_lead_ms(&self) -> Option<i64> {
         let median_ms = self.find_median_lead_ms()?;
         let agrees = |lead_ms: &&i64| lead_ms.abs_diff(median_ms) <= PUBLISHED_AHEAD_MS_MAX;
-        (self.leads_ms.iter().chain(&[0]).filter(agrees).count() >= 2).then_some(median_ms)
+        let with_local_clock = self.leads_ms.iter().chain(&[0]);
+        (with_local_clock.filter(agrees).count() >= 2).then_some(median_ms)
     }
 
     /// The lead over the clock that shows the earliest time.

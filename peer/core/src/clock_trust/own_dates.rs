@@ -19,10 +19,10 @@ const ANSWER_WAIT: Duration = Duration::from_secs(2);
 /// What the peer takes off its wall clock to date a transaction.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct OwnDates {
-    /// The lead over most linked peers if they would hold a transaction back, and otherwise 0. It stands when
-    /// the links are lost.
+    /// How far the wall clock is ahead of most linked peers, or 0 if that is too little for them to hold a
+    /// transaction back. The value is kept when the links are lost.
     lead_ms: i64,
-    /// Until when a linked peer's time is awaited.
+    /// Until when submissions wait for a linked peer's time, after a jump of the wall clock.
     awaited_until: Time,
     /// When the certificate that signs the transactions became valid.
     pub(super) certified_since: WallTime,
@@ -44,6 +44,7 @@ impl OwnDates {
         self.set_lead(self.lead_ms.saturating_add(jump_ms.min(0)));
     }
 
+    /// Takes the lead from the linked peers' clocks, and ends the wait for their time.
     pub(super) fn compare(&mut self, clocks: &LinkedClocks) {
         self.set_lead(clocks.find_median_lead_ms().unwrap_or(self.lead_ms));
         self.awaited_until = Time::ZERO;

@@ -73,14 +73,13 @@ impl RegisterErasures {
     /// How many erasures at the start of `marks_in_order` a member has confirmed. Returns 0 if the sum in its
     /// confirmation shows that it covers other erasures.
     pub(crate) fn count_confirmed(&self, peer: &PeerId, marks_in_order: &[u64]) -> usize {
-        let Some(stated) = self.confirmations.get(peer) else { return 0 };
-        if stated.has_left() {
+        let Some(confirmation) = self.confirmations.get(peer) else { return 0 };
+        if confirmation.has_left() {
             return marks_in_order.len();
         }
-        let first = usize::try_from(stated.count).ok().and_then(|count| marks_in_order.get(..count));
-        let is_stated =
-            |first: &&[u64]| first.iter().fold(0_u64, |sum, mark| sum.wrapping_add(*mark)) == stated.sum;
-        first.filter(is_stated).map_or(0, <[u64]>::len)
+        let oldest = usize::try_from(confirmation.count).ok().and_then(|count| marks_in_order.get(..count));
+        let sum_of = |marks: &[u64]| marks.iter().fold(0_u64, |sum, mark| sum.wrapping_add(*mark));
+        oldest.filter(|marks| sum_of(marks) == confirmation.sum).map_or(0, <[u64]>::len)
     }
 }
 
@@ -94,7 +93,6 @@ pub(crate) struct ErasureTable {
 }
 
 impl ErasureTable {
-    /// Loads the erasures of earlier runs.
     pub(crate) fn load(stored: StoredErasures) -> Self {
         let mut table = Self::default();
         for signed in stored.erasures {
@@ -107,8 +105,8 @@ impl ErasureTable {
     }
 
     pub(crate) fn size(&self, registers: &RegisterTable) -> Size {
-        // `DOMAIN_MAX` applies once to each trust domain, and once more to each register that is counted
-        // apart from its domain.
+        // `DOMAIN_MAX` applies once to each trust domain, and once more to each register that the
+        // administrator has left or resumed (see `check_domain_room`).
         let limits: usize =
             self.by_domain.keys().map(|domain| 1 + registers.counted_apart(domain).count()).sum();
         let len = self.by_domain.values().map(|count| count.erasures).sum();
@@ -147,6 +145,7 @@ impl ErasureTable {
         self.registers.values().any(|known| known.ids.contains(id))
     }
 
+    /// Whether the transaction of this envelope is erased.
     pub(crate) fn covers(&self, envelope: &Envelope) -> bool {
         self.is_erased(envelope.header().private, &envelope.id())
     }

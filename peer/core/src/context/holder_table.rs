@@ -1,10 +1,15 @@
-//! The other peers that this peer may have to wait for before it lets go of its transactions. They are
-//! remembered while they are away, and across restarts.
+//! Remembers the peers whose copies of a transaction are safer than those of other peers, even while they are
+//! away and across restarts. They are called holders even before they store a copy.
 //!
-//! These peers count as holders even before they store a copy. Only a copy at a holder of the best *rank*
-//! counts as a delivery. A holder ranks higher if it keeps the register for longer than this peer; next, if
-//! this peer dials out of its LAN and the holder is outside it; last, if it runs on another *node* (machine).
-//! If all holders have the same rank, as on machines with one retention, the table is empty.
+//! For example, a till in a shop keeps transactions for a day, and head office keeps them for ever. A copy at
+//! the next till is then not enough: a transaction counts as delivered only at a holder of the best *rank*.
+//! The rank depends on three things, the most important first:
+//!
+//! 1. The holder keeps the register for longer than this peer.
+//! 2. The holder is outside this peer's LAN. This counts only if this peer has to dial out (`dials_out`).
+//! 3. The holder runs on another *node* (machine).
+//!
+//! If none of these can tell two peers apart, the table is empty.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,6 +28,17 @@ use crate::view::Size;
 /// than a till is ever linked to.
 const HOLDERS_MAX: usize = 64;
 
+/// How important it is to remember a holder, compared field by field. Members of this peer's private
+/// registers come first, because no other peer can stand in for them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Importance {
+    keeps_private_longer: bool,
+    keeps_open_longer: bool,
+    is_uplink: bool,
+    is_on_other_node: bool,
+    distance: Distance,
+}
+
 /// The remembered holders, and the facts about this peer that their ranks depend on.
 #[derive(Debug)]
 pub(crate) struct HolderTable {
@@ -33,7 +49,7 @@ pub(crate) struct HolderTable {
     own_trust_domain: String,
     own_site: String,
     own_node: Option<NodeId>,
-    /// This peer has a configured address, so other peers are expected to come to it.
+    /// This peer has a configured address, not just a detected one, so other peers are expected to dial it.
     has_own_address: bool,
     /// Whether one of `holders` is an uplink: a peer that this peer has dialled outside its LAN. Cached,
     /// because every acknowledgement needs it.
@@ -76,7 +92,8 @@ impl HolderTable {
         self.own_keeping.limits_open() || self.own_keeping.private_age.is_some()
     }
 
-    /// The value for [`KnownHolder::node`]; `None` if this peer has no node to compare it with.
+    /// The node that a record names, if it can be compared with this peer's node. That needs the same site
+    /// and trust domain, because other clusters may use equal names.
     pub(crate) fn read_node(&self, record: &Record) -> Option<NodeId> {
         self.own_node?;
         let is_same_cluster =
@@ -93,13 +110,12 @@ impl HolderTable {
         holder.node.zip(self.own_node).is_some_and(|(node, own)| node != own) && !holder.is_volatile
     }
 
-    /// Whether a staying peer runs on another node, linked or not. A copy on this peer's node is then not
-    /// enough for a caller that waits for holders.
+    /// Whether a holder that is not `leaving` runs on another node, linked or not. A copy on this peer's node
+    /// is then not enough for a caller that waits for holders.
     pub(crate) fn spans_nodes(&self) -> bool {
         self.iter().any(|(peer, holder)| self.is_on_other_node(holder) && !self.leaving.contains(peer))
     }
 
-    /// Whether this peer has a configured address, as opposed to a detected one or none.
     pub(crate) fn has_own_address(&self) -> bool {
         self.has_own_address
     }
@@ -122,8 +138,8 @@ impl HolderTable {
         }
     }
 
-    /// A partial holder may lack the register of a transaction. The retention of another organisation's peer
-    /// is not this peer's concern.
+    /// Whether a holder may keep the open registers for longer than this peer. A partial peer does not count,
+    /// because it may lack a transaction's register. Nor does a peer of another organisation.
     fn keeps_open_longer(&self, holder: &KnownHolder) -> bool {
         holder.keeping.is_some_and(|keeping| keeping.may_outlast_in_open(&self.own_keeping))
             && !holder.is_partial
@@ -136,28 +152,30 @@ impl HolderTable {
         self.own_keeping.private_age.is_some_and(|own_age| age.is_none_or(|age| age > own_age))
     }
 
-    /// How important it is to remember a holder; `None` if it can never outrank another one. Members of this
-    /// peer's private registers come first, because no other peer can stand in for them.
+    /// `None` if the holder can never outrank another one, and so need not be remembered.
     fn importance(
         &self,
         peer: &PeerId,
         holder: &KnownHolder,
         registers: &RegisterTable,
-    ) -> Option<(bool, bool, bool, bool, Distance)> {
+    ) -> Option<Importance> {
         let keeps_private_longer = self.keeps_private_longer(holder) && registers.shares_any_with(peer);
         let keeps_open_longer = !holder.is_volatile && self.keeps_open_longer(holder);
         let is_distance_relevant = !self.has_own_address && holder.distance != Distance::Unknown;
         let is_on_other_node = self.is_on_other_node(holder);
-        (keeps_private_longer || keeps_open_longer || is_distance_relevant || is_on_other_node).then_some((
+        let may_outrank =
+            keeps_private_longer || keeps_open_longer || is_distance_relevant || is_on_other_node;
+        may_outrank.then_some(Importance {
             keeps_private_longer,
             keeps_open_longer,
-            holder.is_uplink,
+            is_uplink: holder.is_uplink,
             is_on_other_node,
-            holder.distance,
-        ))
+            distance: holder.distance,
+        })
     }
 
-    /// Stores the latest facts about a holder. Returns whether the table has changed.
+    /// Stores the latest facts about a holder. In a full table, a new holder replaces the least important one
+    /// if it is more important. Returns whether the table has changed.
     pub(crate) fn update(&mut self, peer: PeerId, holder: &KnownHolder, registers: &RegisterTable) -> bool {
         let Some(importance) = self.importance(&peer, holder, registers) else {
             return self.retain(|other| *other != peer);

@@ -1,6 +1,8 @@
 //! `Context`: the state that `Peer` passes to every subsystem. It holds the configuration, the identity, the
-//! time of the current input, the timers, and the queues of outputs, evidence and signals to other
-//! subsystems.
+//! time of the current input, the timers, and the tables that several subsystems share (the submodules).
+//!
+//! A subsystem does no I/O and never calls a higher one. Instead it queues *outputs* for the driver,
+//! *signals* for higher subsystems, and *evidence* against other peers. `Peer` takes them from these queues.
 
 pub(crate) mod copy_checks;
 pub(crate) mod erasure_table;
@@ -90,7 +92,6 @@ pub(crate) struct StoreStatus {
 }
 
 impl StoreStatus {
-    /// The status of a store that was just opened.
     pub(crate) fn new(held: u64, floor: WallTime) -> Self {
         Self {
             held,
@@ -177,7 +178,7 @@ pub(crate) struct Context {
     pub(crate) holders: HolderTable,
     /// This peer's hubs; empty unless it has a thin line (`links/hubs.rs`).
     pub(crate) hubs: Hubs,
-    /// Kept up to date by the membership subsystem.
+    /// The sites of the network. The membership subsystem keeps them up to date.
     pub(crate) sites: Sites,
     /// Where this peer listens on its LANs.
     pub(crate) local_addresses: Vec<LocalAddress>,
@@ -188,9 +189,7 @@ pub(crate) struct Context {
     pub(crate) reputation: Reputation,
     pub(crate) timers: Timers,
     pub(crate) outputs: VecDeque<Output>,
-    /// Evidence to evaluate after the current input.
     pub(crate) evidence: Vec<Evidence>,
-    /// Signals not yet delivered.
     pub(crate) signals: VecDeque<Signal>,
     last_op: u64,
 }
@@ -364,8 +363,8 @@ impl Context {
         self.store.room_bytes < USABLE_ROOM_BYTES_MIN && matches!(self.store.fault, Some(StoreFault::Full(_)))
     }
 
-    /// Whether the store has room for a body that is about to be downloaded. If it has not, the status
-    /// reports that.
+    /// Whether the store has room for a body that is about to be downloaded. If it has not, remembers the
+    /// size for [`Self::note_room`], and marks the store as full if hardly any room is left.
     pub(crate) fn check_room(&mut self, body_bytes: u64) -> bool {
         if body_bytes <= self.store.room_bytes {
             return true;

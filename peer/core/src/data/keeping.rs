@@ -39,7 +39,9 @@ impl Keeping {
         let bytes = self.bytes.unwrap_or(u64::MAX);
         match (self.age, other.age) {
             (Some(age), Some(other_age)) if age != other_age => age > other_age,
+            // Only the other peer limits the age, so this peer keeps longer unless its size limit is lower.
             (None, Some(_)) => other.bytes.is_none_or(|other_bytes| bytes >= other_bytes),
+            // This peer has no advantage in age, so it needs a higher size limit.
             _ => other.bytes.is_some_and(|other_bytes| bytes > other_bytes),
         }
     }

@@ -1,5 +1,5 @@
-//! Recognises labels that have the form of a private register's name, `<trust domain>/<name>`, and finds the
-//! private name that a mistyped label stands for.
+//! Recognises labels that were probably meant as the name of a private register, `<trust domain>/<name>`.
+//! Callers refuse or warn of such a label, because a typo can put private data into an open register.
 
 /// Stands for a letter or digit outside ASCII, which no private name has.
 const FOREIGN_LETTER: char = '?';
@@ -30,17 +30,17 @@ pub struct Spelling {
 }
 
 impl Spelling {
-    /// The spelling of a label.
+    /// Decodes percent escapes, and replaces each character by the ASCII character that it stands for.
     pub fn of(label: &str) -> Self {
         let mut text = String::new();
         let mut rest = label;
         // Undo percent-encoding. A character outside ASCII takes several escapes, so a lone `%ac`, as in
         // `%acme`, is not an escape.
-        let has_several = label.matches('%').nth(1).is_some();
+        let has_several_escapes = label.matches('%').nth(1).is_some();
         while let Some(first) = rest.chars().next() {
             let escaped =
                 rest.strip_prefix('%').and_then(|digits| u8::from_str_radix(digits.get(..2)?, 16).ok());
-            let escaped = escaped.filter(|byte| byte.is_ascii() || has_several);
+            let escaped = escaped.filter(|byte| byte.is_ascii() || has_several_escapes);
             rest = &rest[escaped.map_or(first.len_utf8(), |_| "%2f".len())..];
             text.push(to_plain(escaped.map_or(first, char::from)));
         }
@@ -69,14 +69,19 @@ impl Spelling {
         if !words(name).all(|word| self.letters.contains(word)) {
             return false;
         }
-        let [all, written, wanted] =
+        let [label, label_domain, real_domain] =
             [self.text.as_str(), before, domain].map(|text| words(text).collect::<Vec<_>>());
-        let full: Vec<&str> = words(domain).chain(words(name)).collect();
-        let has_other_suffix = !before.contains('/')
-            && matches!((&written[..], &wanted[..]), ([one @ .., _], [other @ .., _]) if !one.is_empty() && one == other);
-        contains(&all, &full)
-            || words(after).eq(words(name))
-                && (contains(&wanted, &written) || contains(&written, &wanted) || has_other_suffix)
+        let full_name: Vec<&str> = words(domain).chain(words(name)).collect();
+        let has_same_name = words(after).eq(words(name));
+        let is_longer_or_shorter =
+            contains(&real_domain, &label_domain) || contains(&label_domain, &real_domain);
+        let has_other_suffix = match (&label_domain[..], &real_domain[..]) {
+            ([stem @ .., _], [real_stem @ .., _]) => {
+                !before.contains('/') && !stem.is_empty() && stem == real_stem
+            }
+            _ => false,
+        };
+        contains(&label, &full_name) || (has_same_name && (is_longer_or_shorter || has_other_suffix))
     }
 }
 
@@ -116,6 +121,7 @@ fn is_within_one_edit(one: &[u8], other: &[u8]) -> bool {
     let one = &one[same..];
     let other = &other[same..];
     let same = one.iter().rev().zip(other.iter().rev()).take_while(|(a, b)| a == b).count();
+    // Compare what is left without the common start and the common end.
     match (&one[..one.len() - same], &other[..other.len() - same]) {
         ([] | [_], [] | [_]) => true,
         ([a, b], [c, d]) => (a, b) == (d, c),

@@ -1,7 +1,8 @@
-//! How an origin numbers its transactions.
+//! How an origin numbers its transactions, so that other peers can order them and notice missing ones.
 //!
-//! An origin has a [`Counter`] for each [`Series`]. Each start of the origin begins a new [`Stream`] of every
-//! counter.
+//! For example, a peer numbers its transactions in the private register `acme/orders` 1, 2, 3. The register
+//! is a [`Series`], and this peer's numbering in it is a [`Counter`]. After a restart the peer begins at 1
+//! again, in a new [`Stream`] of that counter.
 
 use super::envelope::Header;
 use super::register::RegisterId;
@@ -82,10 +83,8 @@ impl Stream {
 /// A transaction's position at this peer, and its sequence number, which is the same at every peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Numbered {
-    /// The transaction's position at this peer.
     pub position: u64,
     pub stream: Stream,
-    /// The transaction's number within the stream.
     pub sequence: u64,
 }
 

@@ -121,8 +121,9 @@ pub fn proof_nodes(index: u64, count: u64) -> Vec<(u32, u64)> {
     let mut level = 0;
     let mut nodes = Vec::new();
     while length > 1 {
-        if at ^ 1 < length {
-            nodes.push((level, at ^ 1));
+        let sibling = at ^ 1;
+        if sibling < length {
+            nodes.push((level, sibling));
         }
         at >>= 1;
         length = length.div_ceil(2);

@@ -38,8 +38,7 @@ impl Confirmations {
         }
     }
 
-    /// Reports transactions that have become durable to the links that asked about them while they were still
-    /// arriving.
+    /// Sends the queued answers.
     pub(crate) fn send(&mut self, links: &mut Links, ctx: &mut Context) {
         for (link, stored) in std::mem::take(&mut self.by_link) {
             let Some(session) = links.get(link) else { continue };

@@ -1,8 +1,9 @@
 //! Lets a peer on a thin line upload a transaction once (docs/internals/dissemination.md#thin-lines).
 //! `Sender` and `Announcer` do the sending.
 //!
-//! A client pushes its own transaction to one hub, with the flag `head`, and the hub spreads it. The client
-//! also pushes to the peers on its LAN, and to those that the hub does not serve (see `links/hubs.rs`).
+//! Such a peer, for example a till in a shop, is a *client* of its hubs. It pushes its own transaction to one
+//! hub, with `head` set and `rows` 1, which asks the hub to spread it. A hub *serves* the peers that it
+//! delivers to. The client pushes directly only to the peers on its LAN, and to those that are not served.
 
 use std::time::Duration;
 
@@ -16,8 +17,8 @@ use crate::types::PeerId;
 
 /// The hub that is to spread a transaction of this peer; `None` if no responsive hub holds its register.
 ///
-/// A shop may have a configured address too. The hub that this peer was told to dial comes first, and then
-/// the nearest, because a path to another shop crosses two thin lines.
+/// A hub among the bootstrap addresses comes first, and then the nearest. That avoids a peer in another shop,
+/// which is a hub too if it has a configured address, but lies behind a second thin line.
 pub(super) fn choose_hub<'a>(header: &Header, links: &'a Links, ctx: &Context) -> Option<&'a Session> {
     if ctx.hubs.is_empty() {
         return None;

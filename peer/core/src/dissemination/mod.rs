@@ -121,8 +121,8 @@ impl Dissemination {
         let SyncKey { published, id } = envelope.key();
         self.seen.held(id, published, ctx.now.time);
         ctx.store.held += 1;
-        ctx.store.note_transaction(envelope.header().private);
         let private = envelope.header().private;
+        ctx.store.note_transaction(private);
         // A private transaction normally makes this peer compare its register more often for a while. That is
         // not needed if a hub is a member (`has_hub`): the hub spreads the transaction, and the outbox keeps
         // it until a peer beyond this peer's line has it.
@@ -327,6 +327,7 @@ impl Dissemination {
         sender.server.serve_fetch(link, FetchRequest { ids, salt, short_ids, whole }, tables, net);
     }
 
+    /// Queues stored transactions for the remote peer, such as those that reconciliation found missing there.
     pub(crate) fn serve_sync(&mut self, link: LinkId, wanted: Vec<TxId>, net: &mut Network<'_>) {
         let (tables, sender, _) = &mut self.split();
         sender.server.queue_bulk(link, wanted.into_iter().map(Item::Envelope), Lane::Normal, tables, net);
@@ -480,8 +481,7 @@ impl Dissemination {
         receiver.release_held_back(tables, links, ctx);
     }
 
-    /// On `Timer::ConfirmStored`: confirms newly durable transactions to the peers that have asked about
-    /// them.
+    /// On `Timer::ConfirmStored`: answers the peers that asked about transactions that are now durable.
     pub(crate) fn confirm_stored(&mut self, links: &mut Links, ctx: &mut Context) {
         self.confirmations.send(links, ctx);
     }

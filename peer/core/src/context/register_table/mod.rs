@@ -90,13 +90,13 @@ pub(crate) struct RegisterTable {
     /// Interns `Register::last_valid`, which has the last valid transaction of each writer. A current writer
     /// has no limit. A removed writer has its cutoff, which can still rise while the removal is pending.
     writers: SharedValues<Arc<[(PeerId, TransactionNumber)]>>,
-    /// The registers that this peer is a member of, by their members.
+    /// The registers that this peer is a member of, by their sorted list of members (`HolderSet`).
     sets: BTreeMap<HolderSet, BTreeSet<RegisterId>>,
     /// When the network removed each peer, in Unix milliseconds by URI
     /// ([`Input::Removals`](crate::Input::Removals)). The roster of the network bounds its size.
     removed_at: BTreeMap<String, u64>,
-    /// A declaration's *expiry time* is a retention floor: transactions published before it have expired, not
-    /// the declaration. It is ignored unless it is later than this time (`Start::accepts_expired_before`).
+    /// A declaration can state an *expiry time*: the transactions that were published before it have expired.
+    /// This peer ignores expiry times up to this one (see `accept_expired`).
     accepts_expired_before: WallTime,
     /// Counts changes of `sets`.
     pub(crate) version: u64,
@@ -138,14 +138,14 @@ impl RegisterTable {
         Some((id, self.get(&id)?))
     }
 
-    /// Whether this peer may be cut off from the other members of a register. That is so if the register has
-    /// a name conflict, or if this peer or all other members were removed from the network after they were
-    /// added.
+    /// Whether this peer may be cut off from the other members of a register: by a name conflict, or because
+    /// the network has removed either this peer or all other members since they joined the register.
     pub(crate) fn may_be_isolated(&self, name: &str, me: &str) -> bool {
         let Some((_, register)) = self.named(name) else { return false };
-        let is_cut_off = |granted: u64| {
-            // `members` omits other peers that the network has removed, so 1 means that this peer is alone.
-            register.members.len() == 1 || self.removed_at.get(me).is_some_and(|removed| granted <= *removed)
+        // `members` omits other peers that the network has removed.
+        let is_alone = register.members.len() == 1;
+        let is_cut_off = |joined_ms: u64| {
+            is_alone || self.removed_at.get(me).is_some_and(|removed_ms| joined_ms <= *removed_ms)
         };
         register.conflict.is_some() || register.shared_since_unix_ms.is_some_and(is_cut_off)
     }
@@ -154,7 +154,6 @@ impl RegisterTable {
         self.by_id.iter()
     }
 
-    /// The names of all registers, in order.
     pub(crate) fn names(&self) -> impl Iterator<Item = &Arc<str>> {
         self.by_name.keys()
     }
@@ -199,16 +198,16 @@ impl RegisterTable {
     pub(crate) fn note_stored(&mut self, private: Option<RegisterId>, is_spread_by_hub: bool) {
         if let Some(register) = private.and_then(|id| self.get_mut(&id)) {
             register.has_transactions = true;
-            // A third member may have missed this transaction, so the register is no longer quiet. With two
-            // members that cannot happen: either the other member has sent the transaction, or this peer's
-            // outbox keeps it until the other member has it.
+            // Reconciliation compares a register less often once it has been *quiet* for a few intervals. A
+            // third member may have missed this transaction, so that count restarts. With two members, either
+            // the other member has sent the transaction, or this peer's outbox keeps it for that member.
             if register.members.len() > 2 && !is_spread_by_hub {
                 register.quiet_intervals = 0;
             }
         }
     }
 
-    /// Counts one reconciliation interval in every register's `quiet_intervals`.
+    /// Called once in each interval of reconciliation.
     pub(crate) fn note_interval(&mut self) {
         for register in self.by_id.values_mut() {
             register.quiet_intervals = register.quiet_intervals.saturating_add(1);
@@ -341,9 +340,8 @@ impl RegisterTable {
             let is_outranked = known.is_of_operator;
             // A removed member keeps its transactions, which replacing the register would set aside.
             let is_in_use = known.is_member || known.has_transactions;
-            if is_outranked
-                || is_in_use && provenance != Provenance::Administrator && !declaration.is_of_operator()
-            {
+            let may_displace = provenance == Provenance::Administrator || declaration.is_of_operator();
+            if is_outranked || (is_in_use && !may_displace) {
                 let conflict =
                     NameConflict { offered: signed.clone(), signer: declaration.signer.clone(), ends: None };
                 known.conflict = (!is_outranked).then(|| Box::new(conflict));
@@ -398,6 +396,7 @@ impl RegisterTable {
         let mut members: Vec<PeerId> =
             declaration.with_role(Role::Member).filter(is_counted).map(PeerId::of_uri).collect();
         members.sort_unstable();
+        // Share the allocation with the registers that have the same members.
         self.sets.get_key_value(&members[..]).map_or_else(|| members.into(), |(set, _)| set.clone())
     }
 
@@ -421,17 +420,15 @@ impl RegisterTable {
         let encoded = declarations.kept().iter().map(encode).collect();
         let mut retention = DeclaredRetention::of(declaration);
         retention.accept_expired(self.accepts_expired_before);
+        let has_other_members = declaration.with_role(Role::Member).nth(1).is_some();
+        let joined_ms = declaration.changes(me, Role::Member).last().map(|grant| grant.at_unix_ms);
         self.version += 1;
         self.by_id.entry(id).or_insert(Register {
             encoded,
             name,
             retention,
             is_of_operator: declaration.is_of_operator(),
-            shared_since_unix_ms: declaration
-                .with_role(Role::Member)
-                .nth(1)
-                .and(declaration.changes(me, Role::Member).last())
-                .map(|grant| grant.at_unix_ms),
+            shared_since_unix_ms: joined_ms.filter(|_| has_other_members),
             is_owner: declaration.has(me, Role::Owner),
             has_owner: declaration.is_of_operator() || declaration.with_role(Role::Owner).next().is_some(),
             // This is true if this peer trusts an owner without having the declaration that appointed it.

@@ -29,6 +29,7 @@ fn in_domain<'a, V>(
 
 impl RegisterTable {
     pub(crate) fn size(&self) -> Size {
+        // Count the trust domains by jumping from the first name of each to the first name of the next.
         let next_domain = |name: &&Arc<str>| {
             let end: Arc<str> = format!("{}0", trust_domain_of(name)).into();
             self.by_name.range(end..).next().map(|(name, _)| name)

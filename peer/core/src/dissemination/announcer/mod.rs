@@ -70,35 +70,35 @@ impl Announcer {
         if now.wall.as_unix_ms().saturating_sub(published.as_unix_ms()) > AGE_MS_MAX {
             return;
         }
-        // This peer is the origin's hub, and has pushed the transaction on all its links, with retries.
-        if is_from_client(&incoming.push, net.links)
-            && (envelope.header().private.is_some() || net.directory.routing_grid.len() <= 1)
-        {
+        // The origin's hub need not announce what it has pushed on all its links, with retries.
+        let pushes_to_all = envelope.header().private.is_some() || net.directory.routing_grid.len() <= 1;
+        if is_from_client(&incoming.push, net.links) && pushes_to_all {
             return;
         }
         let salt = self.salts.get(&net.ctx.config.network, now.wall);
-        let short = (salt, short_id(salt, &id));
+        let short = short_id(salt, &id);
+        let salted = (salt, short);
         if envelope.header().private.is_some() {
-            self.announce_private(incoming, short, net);
+            self.announce_private(incoming, salted, net);
             return self.set_timer(net.ctx);
         }
         // Each site has a grid of its own, so the other sites need separate announcements.
         if net.ctx.sites.is_split() {
-            sites::announce(incoming, short, &mut self.queue, misses, net);
+            sites::announce(incoming, salted, &mut self.queue, misses, net);
         }
-        sparse::announce_in_row(incoming, short, &mut self.queue, misses, net);
+        sparse::announce_in_row(incoming, salted, &mut self.queue, misses, net);
         if sparse::arrived_by_grid(incoming, net) && uses_sparse_mode(envelope.header(), misses, net) {
             if incoming.push.head {
-                sparse::announce_to_next_rows(incoming, short, &mut self.queue, net);
+                sparse::announce_to_next_rows(incoming, salted, &mut self.queue, net);
             }
         } else if net.directory.routing_grid.rows <= 1 && !misses.is_lossy() {
-            self.announce_without_grid(incoming, short, net);
+            self.announce_without_grid(incoming, salted, net);
         } else {
-            self.announce_in_waves(incoming, short, misses, net);
+            self.announce_in_waves(incoming, salted, misses, net);
         }
         // Always announce over shortcuts, because the peers that can be dialled may have failed unnoticed.
         for link in shortcut_links(envelope.header(), &incoming.holders, net.links, net.ctx) {
-            self.queue.add_once(link, salt, short.1, now.time + BATCH_DELAY_DIRECT);
+            self.queue.add_once(link, salt, short, now.time + BATCH_DELAY_DIRECT);
         }
         self.set_timer(net.ctx);
     }
@@ -170,15 +170,16 @@ impl Announcer {
         let interval = ctx.config.discovery.heartbeat_interval;
         let active_links = links.active_links();
         let is_lossy = misses.is_lossy();
-        let own = grid.row(&ctx.me);
+        let own_row = grid.row(&ctx.me);
         // If there is only one row, every peer qualifies.
-        let is_in_other_row = |peer: &PeerId| grid.len() <= 1 || grid.row(peer) != own;
+        let is_in_other_row = |peer: &PeerId| grid.len() <= 1 || grid.row(peer) != own_row;
         let peers = directory.grid_size();
         let expected = grid::links_expected(peers, grid.rows);
         // `first`, `wave` and `later` count links: of the first wave, of one later wave, and of all later
         // waves.
         let first = queue::first_links(peers, links.linked(), expected);
-        let wave = queue::wave_links(peers, first, is_lossy, !ctx.config.advertise.is_empty());
+        let is_dialable = !ctx.config.advertise.is_empty();
+        let wave = queue::wave_links(peers, first, is_lossy, is_dialable);
         let later = wave * if is_lossy { WAVES_LOSSY } else { WAVES };
         let wanted = first + later;
         let mut pool: Vec<u32> = (0..active_links.len() as u32).collect();
@@ -189,8 +190,8 @@ impl Announcer {
             let may_lack = is_in_other_row(peer) && !holders.contains(peer);
             let session = links.get(*link).filter(|session| may_lack && is_neighbour(session, header, ctx));
             let live_session = session.filter(|session| !session.is_suspect(now.time, interval));
-            // A peer that cannot be dialled has fewer links to receive pushes on, so it is drawn twice as
-            // often.
+            // A dialable (`reachable`) peer is put back half of the time. That favours the other peers, which
+            // have fewer links to receive pushes on.
             if live_session.is_some_and(|session| session.reachable && ctx.rng.random_bool(0.5)) {
                 continue;
             }
@@ -258,11 +259,8 @@ impl Announcer {
         }
         // Once this peer has disconnected, sparse announcements no longer wait for their batching delay.
         let is_disconnected = ctx.lifecycle.phase == Phase::Disconnected;
-        let sparse = self.queue.take_sparse(if is_disconnected {
-            now.time + BATCH_DELAY_SUCCESSORS
-        } else {
-            now.time
-        });
+        let due_by = if is_disconnected { now.time + BATCH_DELAY_SUCCESSORS } else { now.time };
+        let sparse = self.queue.take_sparse(due_by);
         let is_silent =
             |session: &Session| session.is_suspect(now.time, ctx.config.discovery.heartbeat_interval);
         // A silent neighbour may have failed, so this peer stops being calm and returns to the usual
@@ -290,8 +288,8 @@ impl Announcer {
     ) {
         let declaration = ctx.registers.get(&id).map(Register::declaration);
         let is_removed = |session: &Session| {
-            // `removed` is needed too, because the declaration does not list a peer whose grant has become
-            // void.
+            // A declaration lists former members too, except those whose membership has become void. Those
+            // are only in `removed`.
             let was_member = removed.contains(&session.peer.id)
                 || declaration
                     .as_ref()

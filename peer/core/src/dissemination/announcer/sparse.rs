@@ -2,8 +2,8 @@
 //! means that its recent pushes have all arrived and its links are steady. They go to few peers and are not
 //! acknowledged. Called by `Announcer` (docs/internals/dissemination.md).
 //!
-//! Only the heads announce to other rows. Each peer also announces to its *successor*, the peer with the next
-//! id in its row.
+//! Only the heads announce to other rows, which covers for a failed head. Each peer also announces to its
+//! *successor*, the peer with the next id in its row, which covers for a single lost push.
 
 use std::cmp::Reverse;
 
@@ -69,9 +69,11 @@ pub(super) fn announce_to_next_rows(
         let row = grid.row(&to.peer);
         to.live && row != own_row && Some(row) != origin_row && !incoming.holders.contains(&to.peer)
     });
-    // The head of a row ranks first, so the peer that ranks last is unlikely to be it.
+    // Keep one peer of each row: a dialable (`reachable`) one if possible, and of those the last by
+    // `grid::rank`. The head of a row ranks first, so that peer is unlikely to be the head.
     candidates.sort_by_cached_key(|to| {
-        (grid.row(&to.peer).wrapping_sub(own_row), !to.reachable, Reverse(grid::rank(&id, &to.peer)))
+        let rows_after_own = grid.row(&to.peer).wrapping_sub(own_row);
+        (rows_after_own, !to.reachable, Reverse(grid::rank(&id, &to.peer)))
     });
     candidates.dedup_by_key(|to| grid.row(&to.peer));
     for to in candidates.iter().take(NEXT_ROWS) {
@@ -115,7 +117,8 @@ pub(super) fn announce_in_row(
     }
     // With many losses no peer is calm, so the usual announcements are enough. If this peer cannot be
     // dialled, its predecessor announces in its place.
-    if misses.is_lossy() || ctx.config.advertise.is_empty() {
+    let is_dialable = !ctx.config.advertise.is_empty();
+    if misses.is_lossy() || !is_dialable {
         return;
     }
     for successor in successors {

@@ -39,8 +39,9 @@ pub(super) fn check_header(link: LinkId, push: &Push<Carried>, from: PeerId, net
     let published = header.published.as_unix_ms();
     let now_ms = net.ctx.now.wall.as_unix_ms();
     // Detects an origin that writes seconds instead of milliseconds: a thousand times its value is close to
-    // the present time.
-    if header.origin == from && published.saturating_mul(1000).abs_diff(now_ms) < now_ms / 16 {
+    // the present time. A sixteenth of the time since 1970 is between three and four years.
+    let is_in_seconds = published.saturating_mul(1000).abs_diff(now_ms) < now_ms / 16;
+    if header.origin == from && is_in_seconds {
         let rule = "that is in seconds, and milliseconds are wanted";
         net.links.fault(link, format!("header.published_unix_ms is {published}: {rule}"), net.ctx);
         return false;

@@ -56,8 +56,8 @@ pub(crate) fn request_chunks(tables: &mut Tables<'_>, links: &mut Links, ctx: &m
             }
         }
     }
-    // A holder is busy while the wait for its chunks is not over: they may be arriving, or queued in the
-    // network.
+    // A holder is *busy* if it owes chunks that may still be queued in the network. After the deadline,
+    // `check_wait` sends a ping: if the pong arrives first, the chunks are not coming.
     let mut busy = tables.bodies.awaited_holders();
     busy.retain(|holder, since| {
         let link = links.active_link_to(holder).map(|session| session.link);

@@ -92,7 +92,8 @@ impl Fetcher {
             (WAIT_PER_ID * short_ids.len().saturating_sub(IDS_WITHOUT_LOAD) as u32).min(LOAD_WAIT_MAX);
         let is_foreign = ctx.sites.is_foreign(session.location);
         let wait_min = if is_foreign {
-            FOREIGN_WAIT_MIN.max(session.rtt.smoothed().unwrap_or_default() / 4)
+            let half_one_way_delay = session.rtt.smoothed().unwrap_or_default() / 4;
+            FOREIGN_WAIT_MIN.max(half_one_way_delay)
         } else {
             FETCH_WAIT_MIN
         };
@@ -172,6 +173,7 @@ impl Fetcher {
         let DueFetches { requests, unanswered, next, .. } = self.announced.due(now, answer_time(links));
         ctx.wake_at(Timer::Fetch, next);
         for (link, missing) in requests {
+            // A frame has the short ids of only one salt.
             for of_salt in missing.chunk_by(|(one, _), (other, _)| one == other) {
                 let salt = of_salt[0].0;
                 let short_ids = of_salt.iter().map(|(_, short)| *short).collect();

@@ -53,7 +53,6 @@ pub(crate) struct Fetches<K> {
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Bounds {
-    /// Name under which the size is reported.
     pub(crate) name: &'static str,
     /// Missing transactions tracked at once; further ones are left to reconciliation.
     pub(crate) missing_max: usize,
@@ -68,7 +67,7 @@ pub(crate) struct DueFetches<K> {
     /// Announcers that were asked for an abandoned transaction and did not send it.
     pub(crate) unanswered: Vec<LinkId>,
     pub(crate) abandoned: Vec<K>,
-    /// When to check again.
+    /// When to call `Fetches::due` again.
     pub(crate) next: Option<Time>,
 }
 
@@ -117,19 +116,20 @@ impl<K: Ord + Copy> Fetches<K> {
         };
         let per_frame_max = self.bounds.per_frame_max;
         self.missing.retain(|key, missing| {
-            // The fetch is due, and an announcer with an open link has not been asked in this round.
-            let can_ask_in_round = missing.due <= now
-                && missing.announcers[missing.asked..].iter().any(|link| wait(*link).is_some());
-            let due = if missing.due > now || can_ask_in_round { missing.due } else { missing.next_round };
+            let is_open = |link: &LinkId| wait(*link).is_some();
+            let is_round_over =
+                missing.due <= now && !missing.announcers[missing.asked..].iter().any(is_open);
+            let due = if is_round_over { missing.next_round } else { missing.due };
             if due > now {
                 due_fetches.next = Some(due_fetches.next.map_or(due, |next: Time| next.min(due)));
                 return true;
             }
-            if !can_ask_in_round && missing.rounds + 1 < ROUNDS_MAX {
+            if is_round_over && missing.rounds + 1 < ROUNDS_MAX {
                 missing.asked = 0;
                 missing.rounds += 1;
             }
             let (asked, unasked) = missing.announcers.split_at_mut(missing.asked);
+            // The nearest announcer has the shortest timeout. Closed links come last.
             unasked.sort_by_key(|link| (wait(*link).unwrap_or(Duration::MAX), *link));
             let is_first = asked.is_empty() && missing.rounds == 0;
             let count = if is_first { 1 } else { PARALLEL_FETCHES };

@@ -65,9 +65,8 @@ impl Receiver {
         net: &mut Network<'_>,
     ) {
         let Some(session) = net.links.get_mut(link) else { return };
-        // Remember how many rows the sender's grid has: this peer compares that with its own grid to notice
-        // that it knows too few peers. A push with at most one hop was not relayed, so `rows` is the sender's
-        // own number.
+        // A push that was not relayed shows how many rows the sender's grid has. This peer compares that with
+        // its own grid, to notice that it knows too few peers.
         if push.hops <= 1 && push.rows > session.rows {
             session.rows = push.rows;
         }
@@ -119,7 +118,7 @@ impl Receiver {
         let is_refused = known == TransactionStatus::Refused;
         // A refused transaction is never acknowledged. One that is still to be stored is acknowledged now
         // only if its frame has no body.
-        if is_held || ack.is_none() && !is_refused {
+        if is_held || (ack.is_none() && !is_refused) {
             net.links.acknowledge(link, sequence, AckTiming::Soon, net.ctx);
         }
         if is_held || is_refused {
@@ -313,8 +312,9 @@ impl Receiver {
         let push = Push::plain(push.envelope, push.body, push.rows, 0);
         let mut incoming = Incoming::new(push, from, None);
         incoming.refetch = refetch;
-        // `true`: the transaction may have been stored meanwhile, so it is looked up first.
-        self.admit(incoming, true, tables, links, ctx);
+        // The transaction may have been stored meanwhile.
+        let maybe_held = true;
+        self.admit(incoming, maybe_held, tables, links, ctx);
     }
 
     /// Processes future-dated transactions whose time has come.

@@ -57,8 +57,8 @@ pub(crate) fn receive_offer(
         return;
     };
     if from == incoming.push.envelope.header().origin {
-        // An offer of the origin lists chunks that it sends unrequested. They are kept for the next round,
-        // because there is no swarm until the header is verified.
+        // An offer of the origin is a *promise*: it lists chunks that the origin sends unrequested. The list
+        // is kept for the next round, because there is no swarm until the header is verified.
         incoming.promised = chunks.iter().take(CHUNKS_PUSHED_MAX as usize).collect();
     } else if session.takes(incoming.push.envelope.header(), net.ctx) {
         join_swarm(&id, tables, net.links, net.ctx);
@@ -156,12 +156,8 @@ fn offer(swarm: &mut Swarm, envelope: &Envelope, links: &mut Links, ctx: &mut Co
         neighbours.sort_by_cached_key(|session| {
             // The fourth power favours near neighbours strongly, because far ones seldom request what they
             // are offered.
-            let random_rank = session
-                .rtt
-                .answer()
-                .as_micros()
-                .saturating_pow(4)
-                .saturating_mul(ctx.rng.random::<u16>().into());
+            let distance_weight = session.rtt.answer().as_micros().saturating_pow(4);
+            let random_rank = distance_weight.saturating_mul(ctx.rng.random::<u16>().into());
             (session.peer.id != header.origin, random_rank)
         });
         neighbours.iter().map(|session| session.peer.id).collect()

@@ -19,15 +19,16 @@ const NUMBERS_MAX: usize = 16_384;
 /// Most numbers in one run; a run is evicted as a whole. Guess: a small part of `NUMBERS_MAX`.
 const RUN_NUMBERS_MAX: u64 = 64;
 
-/// Recently used sequence numbers of all origins. Under load, consecutive numbers of one series are stored
-/// one after another. Such a *run* needs only one entry in the index.
+/// Recently used sequence numbers of all origins. Under load, consecutive numbers of one stream are stored
+/// one after another. Such a *run* needs only one entry in `runs`: if the numbers 7, 8 and 9 are at the
+/// positions 100, 101 and 102, the entry maps 7 to `100..103`.
 #[derive(Debug, Default)]
 pub(crate) struct OriginSequences {
     /// The transactions in the order in which they were stored.
     ids: VecDeque<TxId>,
     /// The position of the front of `ids`. Positions count all transactions since the start.
     first_position: u64,
-    /// The positions of each run's transactions, by its series and first number.
+    /// The positions of each run's transactions, by its stream and first number.
     runs: BTreeMap<Stream, BTreeMap<u64, Range<u64>>>,
     /// The keys of `runs`, oldest first.
     order: VecDeque<(Stream, u64)>,
@@ -37,9 +38,9 @@ impl OriginSequences {
     /// Records the number of a verified transaction. Returns a different transaction with the same number, if
     /// there is one.
     pub(crate) fn record(&mut self, header: &Header, id: TxId) -> Option<TxId> {
-        let series = Counter::of(header).stream(header.incarnation);
+        let stream = Counter::of(header).stream(header.incarnation);
         let position = self.first_position + self.ids.len() as u64;
-        let runs = self.runs.entry(series).or_default();
+        let runs = self.runs.entry(stream).or_default();
         let nearest = runs.range_mut(..=header.sequence).next_back();
         let begins_run = match nearest.map(|(first, run)| (header.sequence - *first, run)) {
             // The number lies within a run, so it was used before.
@@ -63,15 +64,15 @@ impl OriginSequences {
             self.evict_oldest_run();
         }
         if begins_run {
-            self.order.push_back((series, header.sequence));
+            self.order.push_back((stream, header.sequence));
         }
         self.ids.push_back(id);
         None
     }
 
     fn evict_oldest_run(&mut self) {
-        if let Some((series, first)) = self.order.pop_front()
-            && let Entry::Occupied(mut runs) = self.runs.entry(series)
+        if let Some((stream, first)) = self.order.pop_front()
+            && let Entry::Occupied(mut runs) = self.runs.entry(stream)
             && let Some(run) = runs.get_mut().remove(&first)
         {
             self.ids.drain(..(run.end - run.start) as usize);

@@ -68,8 +68,10 @@ impl UnresolvedPushes {
         let route = Route { routing: Routing::of(push), ack };
         let known = self.routes.entry(id).or_insert_with(|| route.clone());
         // Of several copies, keep the route that makes this peer a head. Any route replaces that of a
-        // requested copy (`hops` 0).
-        if route.routing.is_head && !known.routing.is_head || known.routing.hops == 0 {
+        // requested copy.
+        let makes_head = route.routing.is_head && !known.routing.is_head;
+        let was_requested = known.routing.hops == 0;
+        if makes_head || was_requested {
             *known = Route { ack: known.ack.or(ack), ..route };
         }
         due
@@ -79,7 +81,8 @@ impl UnresolvedPushes {
     /// the frame of the first copy, to be acknowledged once the transaction is durable.
     pub(crate) fn arrived<E>(&mut self, id: &TxId, push: &mut Push<E>) -> Option<(LinkId, u64)> {
         let route = self.remove(id)?;
-        if push.was_requested() || route.routing.is_head && !push.head {
+        let makes_head = route.routing.is_head && !push.head;
+        if push.was_requested() || makes_head {
             route.routing.apply_to(push);
         }
         route.ack

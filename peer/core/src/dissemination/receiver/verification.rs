@@ -86,14 +86,8 @@ pub(crate) fn finish(
                 // The body is a single chunk, so its hash is the root. `check_body` compared it with the
                 // header on arrival.
                 let leaves = vec![incoming.push.envelope.header().body_root];
-                download::complete(
-                    id,
-                    Arc::new(Body::from_verified(body, leaves)),
-                    Vec::new(),
-                    sender,
-                    tables,
-                    net,
-                );
+                let body = Arc::new(Body::from_verified(body, leaves));
+                download::complete(id, body, Vec::new(), sender, tables, net);
             }
             None if net.ctx.check_room(incoming.push.envelope.header().body_bytes) => {
                 accept_header(id, sender, tables, net);

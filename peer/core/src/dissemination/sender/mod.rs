@@ -6,7 +6,9 @@
 //! body or followed by chunks, and with the certificate in full or by its digest (a reference).
 //!
 //! Rows with too few dialable peers are merged (see `Grid`). A grid's `rows` is the row count before merging,
-//! and its `len()` is the count after merging. "Without a grid" means that `rows` is 1.
+//! and its `len()` is the count after merging. "Without a grid" means that `rows` is 1. The number in a
+//! `Target` is the row count for its push: `Target::head(link, 1)` asks a peer to spread the push in its
+//! whole grid.
 //!
 //! The functions here borrow two groups of state for one input:
 //!
@@ -133,9 +135,9 @@ impl Sender {
         net: &mut Network<'_>,
     ) {
         let Incoming { push, from, holders, .. } = stored;
+        let is_from_shortcut = || net.links.shortcuts().any(|session| session.peer.id == *from);
         // A push with `head` set is not flooded: this peer is then a head, and `relay` passes it on.
-        if push.body.is_none() || push.head || !net.links.shortcuts().any(|session| session.peer.id == *from)
-        {
+        if push.body.is_none() || push.head || !is_from_shortcut() {
             return;
         }
         // If all rows are merged into one, that row still has a head. Only the origin's own push (hop 1)
@@ -145,15 +147,11 @@ impl Sender {
         // A peer that is cut off has no link to a dialable peer, and so none to a head.
         if is_head_late || net.links.is_cut_off() {
             let links = shortcut_links(push.envelope.header(), holders, net.links, net.ctx);
+            let targets: Vec<Target> = links.into_iter().map(|link| Target::plain(link, 1)).collect();
             // A requested transaction has hop 0. It counts as hop 1 here, so that the copies are not taken
             // for the origin's own push.
-            let targets: Vec<Target> = links.into_iter().map(|link| Target::plain(link, 1)).collect();
-            self.push_to(
-                &targets,
-                Push { hops: push.hops.max(1).saturating_add(1), ..push.clone() },
-                tables,
-                net,
-            );
+            let hops = push.hops.max(1).saturating_add(1);
+            self.push_to(&targets, Push { hops, ..push.clone() }, tables, net);
         }
     }
 
@@ -202,10 +200,9 @@ impl Sender {
             };
             // The remote peer must acknowledge the frames that fill the connection.
             session.expect_answer(net.ctx.now.time, AckTiming::Soon);
-            if !session.bulk.backlog.defer(
-                DeferredPush { id: push.envelope.id(), rows, head, hops: push.hops },
-                header.register_id(),
-            ) {
+            let deferred = DeferredPush { id: push.envelope.id(), rows, head, hops: push.hops };
+            let had_room = session.bulk.backlog.defer(deferred, header.register_id());
+            if !had_room {
                 net.ctx.signal(Signal::PushesDropped { peer: session.peer.id });
             }
             self.server.send_bulk(link, tables, net);
@@ -246,14 +243,8 @@ impl Sender {
             send_push(link, Arc::clone(&push), reference.as_ref(), Attempt::First, net);
             if pushes_chunks {
                 // The chunks belong to a push, so they are sent before bulk data.
-                self.server.serve_chunks(
-                    link,
-                    id,
-                    0..push.envelope.header().chunk_count(),
-                    Lane::Live,
-                    tables,
-                    net,
-                );
+                let all_chunks = 0..push.envelope.header().chunk_count();
+                self.server.serve_chunks(link, id, all_chunks, Lane::Live, tables, net);
             }
         }
     }
@@ -416,7 +407,8 @@ enum Attempt {
     Substitute,
 }
 
-/// Sends a push, with the certificate by reference if the remote peer knows the certificate.
+/// Sends a push, with the certificate by reference if the remote peer knows the certificate. The session
+/// awaits the acknowledgement if the push may need repeating, or if that confirms a copy for the outbox.
 fn send_push(
     link: LinkId,
     mut push: Arc<Push>,
@@ -453,7 +445,7 @@ fn send_push(
         || leads_to_other_site(link, net);
     let own_id = (header.origin == net.ctx.me).then(|| push.envelope.id());
     // Only the acknowledgement of a push with a body shows that the remote peer stores the transaction.
-    let is_own = own_id.is_some() && push.body.is_some();
+    let is_own_with_body = own_id.is_some() && push.body.is_some();
     let envelope = carried_on(link, &push.envelope, reference, net.links, net.ctx);
     net.links.send(link, SendPriority::Push, Message::Push(Push::clone(&push).with(envelope)), net.ctx);
     let Some(session) = net.links.get_mut(link) else { return };
@@ -461,7 +453,7 @@ fn send_push(
     let is_kept = is_kept || session.hubs.joins_client_and_hub;
     session.expect_answer(net.ctx.now.time, AckTiming::Soon);
     session.transactions.last_pushed_own = own_id.or(session.transactions.last_pushed_own);
-    if is_kept || is_own {
+    if is_kept || is_own_with_body {
         let bytes = server::push_bytes(&push.envelope, push.body.as_ref());
         let content = Some((push.envelope.id(), None));
         let has_substitute = is_kept && push.is_relayed() && attempt == Attempt::First;
@@ -471,7 +463,7 @@ fn send_push(
             content,
             push: is_kept.then_some(push),
             has_substitute,
-            is_own,
+            is_own: is_own_with_body,
         };
         net.ctx.wake_at(Timer::Unacknowledged, session.watch(frame, net.ctx.now.time));
     }

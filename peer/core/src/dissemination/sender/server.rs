@@ -1,8 +1,9 @@
 //! Serves other peers' requests for transactions and for the chunks of large bodies.
 //!
-//! Requested items are queued for each link. `send_bulk` asks the store for as many as the link's send window
-//! allows, and `loaded` sends each result. Transactions of a private register are revealed only to its
-//! members.
+//! An [`Item`] is one transaction or chunk to send, and its variant says how it was requested. Items are
+//! queued for each link, urgent ones in `Lane::Live`. `send_bulk` asks the store for as many as the link's
+//! send window allows, and `loaded` sends each result. Transactions of a private register are revealed only
+//! to its members.
 //!
 //! A link's backlog is sent last. It has the pages of transactions that the remote peer is downloading, and
 //! the pushes that were deferred because the line was full.
@@ -52,6 +53,7 @@ pub(crate) struct Server {
 }
 
 impl Server {
+    /// Queues the transactions that the remote peer has requested by id or by short id.
     pub(crate) fn serve_fetch(
         &mut self,
         link: LinkId,
@@ -59,24 +61,24 @@ impl Server {
         tables: &mut Tables<'_>,
         net: &mut Network<'_>,
     ) {
-        let FetchRequest { ids: wanted, salt, short_ids: short, whole } = request;
+        let FetchRequest { ids, salt, short_ids, whole } = request;
         let by_id = if whole { Item::Whole } else { Item::Fetched };
-        let mut items: Vec<Item> = wanted.into_iter().map(by_id).collect();
+        let mut items: Vec<Item> = ids.into_iter().map(by_id).collect();
         if salts::is_salt(&net.ctx.config.network, net.ctx.now.wall, salt) {
-            let ids = short.iter().filter_map(|short| tables.seen.by_short(salt, *short));
+            let ids = short_ids.iter().filter_map(|short| tables.seen.by_short(salt, *short));
             // A missing `Announced` item gets no `Unavailable`, which would reveal the full id of a private
             // transaction.
             items.extend(ids.map(if net.ctx.registers.is_empty() { by_id } else { Item::Announced }));
         }
         // The remote peer could not resolve a certificate's digest, so it gets full certificates for a while.
         if let Some(session) = net.links.get_mut(link).filter(|_| whole) {
-            session
-                .transactions
-                .refer_later(net.ctx.config.references_after.map(|after| net.ctx.now.time + after));
+            let references_from = net.ctx.config.references_after.map(|after| net.ctx.now.time + after);
+            session.transactions.refer_later(references_from);
         }
         self.queue_bulk(link, items.into_iter(), Lane::Live, tables, net);
     }
 
+    /// Queues the `asked` chunks of a body, which this peer may still be downloading itself.
     pub(crate) fn serve_chunks(
         &mut self,
         link: LinkId,
@@ -100,6 +102,7 @@ impl Server {
         self.queue_bulk(link, to_load.into_iter().map(|index| Item::Chunk(id, index)), lane, tables, net);
     }
 
+    /// Queues items for a link, and starts to send them. Items that do not fit into the queue are dropped.
     pub(crate) fn queue_bulk(
         &mut self,
         link: LinkId,
@@ -156,8 +159,8 @@ impl Server {
     /// Continues after the remote peer has acknowledged bulk data.
     pub(crate) fn bulk_acknowledged(&mut self, link: LinkId, tables: &mut Tables<'_>, net: &mut Network<'_>) {
         self.send_bulk(link, tables, net);
-        // A probe that travels with a chunk waits for TCP's slow start if the connection was idle. A probe
-        // that is sent now usually travels alone.
+        // A probe (a ping that measures the line) that is sent now usually travels alone. Together with a
+        // chunk, it would wait for TCP's slow start if the connection was idle.
         send_probe_if_due(link, net);
     }
 
@@ -243,15 +246,16 @@ fn send_item(
     session.bulk.loaded(item);
     let codings = session.capabilities.codings;
     let (id, chunk) = item.content();
-    let is_whole = matches!(item, Item::Whole(_));
     // If the body has a swarm, this peer will offer the chunks that it has.
     let offers_follow = session.capabilities.reads_offers
         && !net.ctx.sites.is_foreign(session.location)
         && tables.bodies.has_swarm(&id);
-    let may_send_unsynced = is_whole
-        || matches!(item, Item::Deferred(_))
-        || session.capabilities.reads_offers && matches!(item, Item::Fetched(_) | Item::Announced(_));
-    // A transaction that the store lacks may be verified and still on its way to the disk.
+    // A transaction that the store lacks may be verified and still on its way to the disk (*unsynced*). This
+    // peer may have pushed it already, or offered its chunks, so such requests are answered from memory.
+    let follows_push = matches!(item, Item::Whole(_) | Item::Deferred(_));
+    let may_follow_offer =
+        session.capabilities.reads_offers && matches!(item, Item::Fetched(_) | Item::Announced(_));
+    let may_send_unsynced = follows_push || may_follow_offer;
     let found = found.or_else(|| tables.unsynced_envelope(&id).filter(|_| may_send_unsynced));
     // A peer that is not a member of a private register gets the same answer as for a transaction that does
     // not exist.
@@ -295,7 +299,8 @@ fn send_item(
         }
         (Some(index), Some(Loaded::Chunk { data, proof, .. })) => {
             let data = data.for_reader_of(codings);
-            let bytes = (FRAME_OVERHEAD_BYTES + data.carried_len() + 32 * proof.len()) as u32;
+            let proof_bytes = 32 * proof.len();
+            let bytes = (FRAME_OVERHEAD_BYTES + data.carried_len() + proof_bytes) as u32;
             net.links.send(link, SendPriority::Bulk, Message::Chunk { id, index, data, proof }, net.ctx);
             track_sent_frame(link, item, bytes, false, net);
         }

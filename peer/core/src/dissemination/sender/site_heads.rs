@@ -1,5 +1,6 @@
-//! Chooses the links over which a transaction is sent to other sites (docs/internals/sites.md). The caller
-//! does the sending.
+//! Chooses the links over which a transaction is sent to other sites (docs/internals/sites.md). To save
+//! traffic between sites, usually only one peer of each site gets a push: its head, which spreads it there.
+//! `to_sites` picks the heads, and `delegate` covers the sites to which the origin has no link.
 
 use super::targets::Target;
 use crate::dissemination::neighbours::Neighbour;
@@ -11,13 +12,15 @@ use crate::types::{LinkId, TxId};
 /// grows from 1 to 3 as more pushes are lost (`LossEstimate::heads`). With 1.5, a site gets a second head for
 /// half of the transactions. The origin of a private transaction always passes 1.
 ///
-/// The heads change from transaction to transaction. They are not chosen by their round trip: a nearby peer
-/// that falsely claims a site would then get all transactions for that site.
+/// Live and dialable (`reachable`) peers come first, in an order that `grid::rank` changes with each
+/// transaction. The round trip does not count, or a nearby peer that falsely claims a site would get all its
+/// transactions.
 pub(super) fn to_sites(tx: &TxId, heads: f64, foreign: &[Neighbour]) -> Vec<Target> {
     let mut ranked: Vec<&Neighbour> = foreign.iter().collect();
     ranked.sort_by_cached_key(|to| (to.site, !to.live, !to.reachable, grid::rank(tx, &to.peer)));
-    let of_site = ranked.chunk_by(|one, other| one.site == other.site);
-    let best = of_site.flat_map(|site| site.iter().take(grid::heads(tx, site[0].site.0, heads)));
+    let by_site = ranked.chunk_by(|one, other| one.site == other.site);
+    let head_count = |site: SiteId| grid::heads(tx, site.0, heads);
+    let best = by_site.flat_map(|peers| peers.iter().take(head_count(peers[0].site)));
     // A head in another site gets `rows` 1, and spreads the transaction in its whole site.
     best.map(|to| Target::head(to.link, 1)).collect()
 }

@@ -34,7 +34,7 @@ pub(crate) struct Target {
     pub(crate) link: LinkId,
     /// The receiver must relay the push to its row.
     pub(crate) head: bool,
-    /// Row count to put in the frame.
+    /// The row count to put in the frame, from which a head learns which row it is to serve.
     pub(crate) rows: u32,
     /// Sites that the receiver must push to.
     pub(crate) onward: Box<[SiteId]>,
@@ -129,7 +129,9 @@ pub(crate) fn from_head(
         return in_row.map(|to| Target::plain(to.link, sender_grid.rows)).collect();
     }
     let own_row = grid.row(me);
-    // If this peer has more rows than the sender, the assigned row consists of several of this peer's rows.
+    // If this peer has more rows than the sender, the assigned row consists of several of this peer's rows:
+    // the sender's row 3 of 8 is this peer's rows 3 and 11 of 16. Rows with too few dialable peers are
+    // merged, and `joined` gives the row that a row is merged into.
     let finer = if grid.rows > sender_grid.rows { 0..grid.rows } else { 0..0 };
     let siblings: BTreeSet<u32> = finer
         .filter(|row| sender_grid.joined(row % sender_grid.rows) == assigned_row)
@@ -193,8 +195,8 @@ fn to_rows(
 /// of the rows has no link yet. Twice as many rows is normal for slightly different views, and heads cover
 /// for that.
 fn is_newcomer(grid: &Grid, neighbours: &[Neighbour]) -> bool {
-    let larger = neighbours.iter().filter(|to| to.rows / 4 >= grid.rows).count();
-    if larger * 2 > neighbours.len() {
+    let with_far_more_rows = neighbours.iter().filter(|to| to.rows / 4 >= grid.rows).count();
+    if with_far_more_rows * 2 > neighbours.len() {
         return true;
     }
     let mut reached: Vec<u32> = neighbours.iter().map(|to| grid.row(&to.peer)).collect();

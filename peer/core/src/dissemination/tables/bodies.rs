@@ -50,7 +50,6 @@ pub(crate) struct Bodies {
     /// The memory reserved for active transfers and unwritten bodies. A body that is assembled at the end
     /// reserves twice its length, for its chunks and their copy.
     bytes: u64,
-    /// The memory budget.
     bytes_max: u64,
     /// Counts the calls of `start`, to number the transfers in the order of their arrival.
     started: u64,
@@ -58,8 +57,7 @@ pub(crate) struct Bodies {
     supplied_at: BTreeMap<PeerId, Time>,
 }
 
-/// The transfers for which `is_chosen` is true, in the order in which their
-/// headers arrived.
+/// The transfers for which `is_chosen` is true, in the order in which their headers arrived.
 fn in_order(
     transfers: &mut BTreeMap<TxId, Transfer>,
     is_chosen: impl Fn(&Transfer) -> bool,

@@ -54,7 +54,6 @@ pub(crate) enum Refetch {
 #[derive(Debug, Clone)]
 pub(crate) struct Incoming {
     pub(crate) push: Push,
-    /// The peer that sent `push`.
     pub(crate) from: PeerId,
     /// Peers known to have it, which are not sent it again.
     pub(crate) holders: Vec<PeerId>,
@@ -176,7 +175,6 @@ impl Intake {
         self.pending.get_mut(id).map(Box::as_mut)
     }
 
-    /// The private register of an arriving transaction.
     pub(crate) fn private_register_of(&self, id: &TxId) -> Option<RegisterId> {
         self.get(id)?.push.envelope.header().private
     }
@@ -206,7 +204,8 @@ impl Intake {
             && incoming.early.len() < CHUNKS_PUSHED_MAX as usize
             && chunk.data.len() <= CHUNK_BYTES
             && incoming.early.iter().all(|(known, _)| *known != index);
-        if !is_expected || self.early.len() >= EARLY_CHUNK_BUFFERS_MAX && !self.early.contains(id) {
+        let has_buffer = self.early.len() < EARLY_CHUNK_BUFFERS_MAX || self.early.contains(id);
+        if !is_expected || !has_buffer {
             return false;
         }
         self.early.insert(*id);
@@ -309,11 +308,12 @@ impl Intake {
 
     /// Removes and returns the held-back transactions that were published up to `until`.
     pub(crate) fn release(&mut self, until: WallTime) -> Vec<Incoming> {
-        let later = self.held_back.split_off(&(until, TxId::from_bytes([0xff; 32])));
+        let highest_id = TxId::from_bytes([0xff; 32]);
+        let later = self.held_back.split_off(&(until, highest_id));
         std::mem::replace(&mut self.held_back, later).into_values().collect()
     }
 
-    /// Publication time of the next transaction held back.
+    /// The earliest publication time among the held-back transactions.
     pub(crate) fn next_release(&self) -> Option<WallTime> {
         self.held_back.first_key_value().map(|((published, _), _)| *published)
     }

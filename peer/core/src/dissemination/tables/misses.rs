@@ -112,8 +112,9 @@ impl LossEstimate {
         {
             self.order.pop_front();
             let missed = f64::from(u8::from(self.unpushed.remove(&id)));
-            // The number of heads is a mean: the share `above` of the rows gets one head more than the
-            // others. `expected` is the chance of missing the pushes of all heads if the estimate is right.
+            // `expected` is the chance of missing the pushes of all heads if the estimate is right. The
+            // number of heads is a mean: with 1.3, the share `above` (0.3) of the rows has two, and the rest
+            // has one.
             let heads = self.heads().floor();
             let above = self.heads().fract();
             let expected =

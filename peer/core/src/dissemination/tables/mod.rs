@@ -54,7 +54,6 @@ pub(crate) struct Tables<'a> {
     pub(crate) bodies: &'a mut Bodies,
     /// The estimate of how many pushes are lost.
     pub(crate) misses: &'a mut LossEstimate,
-    /// The cached digests of certificates.
     pub(crate) digests: &'a mut CertificateDigests,
     /// The unanswered requests to the driver.
     pub(crate) operations: &'a mut Operations<DisseminationOperation>,

@@ -33,7 +33,6 @@ const SALTS_MAX: usize = 3;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
-    /// Arriving, not durable yet.
     Pending,
     /// Durable since this time.
     Held(Time),
@@ -86,7 +85,7 @@ pub(crate) struct RecentTransactions {
     complete_since: WallTime,
     /// When the latest refusal ends.
     last_refusal_ends: Time,
-    /// Refusals that end at or before this time no longer count.
+    /// Refusals that end at or before this time no longer count: lookups treat this time as already reached.
     forgotten_until: Time,
     /// The short ids of the newest ids, by salt.
     short: Vec<(u64, Generations<[u8; 8], TxId, SHORT_IDS_PER_GENERATION>)>,
@@ -141,9 +140,9 @@ impl RecentTransactions {
         matches!(state, Some(State::Held(since)) if since + SETTLED_AFTER <= now)
     }
 
-    /// Whether the store surely has a transaction, and any peer may be told so: it is of an open register,
-    /// was received from another peer, and is too young for retention to remove. Before `floor`, the store
-    /// keeps only this peer's undelivered transactions.
+    /// Whether the store surely has a transaction, and any peer may be told so. It must be of an open
+    /// register and come from another peer. It must also be safe from retention: young, and not before the
+    /// `floor`.
     pub(crate) fn is_surely_stored(&self, id: &TxId, now: WallTime, floor: WallTime) -> bool {
         self.states.get(id).is_some_and(|entry| {
             let is_young = now.as_unix_ms().abs_diff(entry.published.as_unix_ms()) < RETENTION_SAFE_AGE_MS;
@@ -236,8 +235,10 @@ impl RecentTransactions {
             return;
         }
         let [young, old] = self.latest_published;
-        if self.states.insert(id, Entry { state, relayed: false, is_received_open: false, published }) {
-            // The old generation was evicted, so ids up to its latest publication time may be missing.
+        let entry = Entry { state, relayed: false, is_received_open: false, published };
+        let has_evicted_old = self.states.insert(id, entry);
+        if has_evicted_old {
+            // Ids up to the latest publication time of the evicted generation may now be missing.
             self.complete_since = self.complete_since.max(old);
             self.latest_published = [published, young];
         } else {

@@ -69,9 +69,8 @@ struct Neighbour {
     fastest: Option<Duration>,
     /// When the neighbour last delivered a chunk that it had offered.
     delivered_at: Time,
-    /// How many chunks are outstanding from the neighbour.
     outstanding: usize,
-    /// A request has timed out, and no chunk has come since.
+    /// A request has timed out, and no chunk has come since. The neighbour is then called *late*.
     is_late: bool,
     /// The neighbour is the origin, and has listed chunks that it sends without a request.
     has_promised: bool,
@@ -233,6 +232,7 @@ impl Swarm {
             if peer == *from {
                 let took = now.since(at);
                 neighbour.adapt_window(took);
+                // A moving average in which each sample has the weight 1/8.
                 self.latency = Some(self.latency.map_or(took, |latency| (latency * 7 + took) / 8));
             }
         }
@@ -309,18 +309,16 @@ impl Swarm {
     /// Chooses the peers to send an offer in this round: the first of `candidates` that were not offered the
     /// latest chunks, and may lack some.
     pub(crate) fn choose_recipients(&mut self, candidates: impl FnOnce() -> Vec<PeerId>) -> Vec<PeerId> {
-        self.steps_since_offer = self.steps_since_offer.map(|steps_since_offer| steps_since_offer + 1);
-        if self
-            .steps_since_offer
-            .is_none_or(|steps_since_offer| steps_since_offer < self.count() / CHUNKS_PER_PAUSE)
-        {
+        self.steps_since_offer = self.steps_since_offer.map(|steps| steps + 1);
+        let pause_steps = self.count() / CHUNKS_PER_PAUSE;
+        if self.steps_since_offer.is_none_or(|steps| steps < pause_steps) {
             return Vec::new();
         }
         let offered = self.held_or_expected();
         let needs_offer = |peer: &PeerId| {
             get_or_add_neighbour(&mut self.neighbours, *peer).is_some_and(|neighbour| {
-                std::mem::replace(&mut neighbour.offered_revision, self.revision) < self.revision
-                    && offered.difference(&neighbour.has).next().is_some()
+                let last_offered = std::mem::replace(&mut neighbour.offered_revision, self.revision);
+                last_offered < self.revision && offered.difference(&neighbour.has).next().is_some()
             })
         };
         let recipients: Vec<PeerId> =
