@@ -18,7 +18,7 @@
 //! | `diagnosis`, `setbacks`, `refusals`, `expiry_log` | tell an administrator why a cursor does not advance |
 //! | `keeper`, `unserved`, `new_disks`, `takeovers`, `hand_over` | decide which peer serves a cursor, and hand the cursors over |
 //! | `replication`, `inbox`, `translation` | exchange progress with the other keepers |
-//! | `removed_ranges`, `removed_positions`, `start_times` | tell whether a subscriber has missed what retention has removed |
+//! | `removed_ranges`, `removed_positions`, `start_times`, `former_start` | tell whether a subscriber has missed what retention has removed |
 //! | [`delivery`] | the order in which a subscriber gets transactions, and what it has acknowledged |
 //! | [`failover`] | the replica of a cursor, and the messages between keepers |
 //! | [`ledger`] | a state machine of its own, which tells what the whole peer has missed |
@@ -35,6 +35,7 @@ mod event;
 mod expiry_log;
 pub mod failover;
 mod filter;
+mod former_start;
 mod group;
 mod hand_over;
 mod hidden_registers;

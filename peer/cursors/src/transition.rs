@@ -23,13 +23,12 @@ use crate::failover::{
     CursorChange, CursorIdentity, CursorReplica, FilterHistory, SILENCE_MAX, Selection, SharedFilter, TrackId,
 };
 use crate::filter::Filter;
+use crate::former_start::{find_former_start, lacks_start, record_former_start};
 use crate::hidden_registers::count_unknown_register;
 use crate::keeper::Keeper;
 use crate::limits::{CURSORS_PER_APPLICATION_MAX, fails_over, has_room, owner_of};
 use crate::request::{ClientKind, ConsumerRequest, Request, Subscription};
-use crate::start_times::{
-    copy_start_times, find_former_start, lacks_start, record_former_start, record_start,
-};
+use crate::start_times::{copy_start_times, record_start};
 use crate::storage::{CursorWrite, LogRead, Start};
 
 #[derive(Debug)]

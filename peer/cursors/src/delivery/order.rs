@@ -7,18 +7,19 @@
 //! holes in the shared series, and has a stream for each of them instead.
 //!
 //! Transactions of one stream are delivered by (incarnation, sequence). One that arrives before its
-//! predecessor waits until
-//! - the predecessor arrives,
-//! - `PREDECESSOR_WAIT` has passed and nothing is left to read,
-//! - `READ_AHEAD_MAX` further positions have been read, or
-//! - more than `WAITING_MAX` transactions wait.
+//! predecessor waits for it, until the first of three limits is reached:
+//! - Time (`end_of_wait`): `PREDECESSOR_WAIT` has passed, and nothing is left to read. Reconciliation that
+//!   still brings transactions adds up to `CATCHING_UP_WAIT_MAX`.
+//! - Distance (`is_far_behind`): `READ_AHEAD_MAX` further positions have been read. Each transaction from
+//!   reconciliation restarts that count, up to `READ_AHEAD_CATCHING_UP_MAX` positions in all.
+//! - Memory: more than `WAITING_MAX` transactions wait. The stream with the oldest one stops waiting.
 //!
-//! `PREDECESSOR_WAIT` and `READ_AHEAD_MAX` are extended while reconciliation brings older transactions. When
-//! the wait ends, the missing sequences are reported as a gap. Those that still arrive are delivered and
+//! Time and distance count again whenever the stream advances. Neither applies while the origin's backlog is
+//! on its way (see `look_back`): the stream is then *held*, for `HOLD_CHECK_INTERVAL` at a time. A new
+//! incarnation's first transaction that may have overtaken a backlog has `INCARNATION_WAIT` as its time.
+//!
+//! When the wait ends, the missing sequences are reported as a gap. Those that still arrive are delivered and
 //! marked as late, so nothing is lost.
-//!
-//! A transaction that has overtaken its origin's backlog (see `look_back`) waits for as long as that backlog
-//! is on its way.
 //!
 //! The next sequence of a stream is unknown before its first transaction, and after positions that retention
 //! has removed. The stream then begins with the lowest sequence that has been read or announced with
@@ -215,7 +216,6 @@ pub(super) struct StreamOrder {
 }
 
 impl StreamOrder {
-    /// Orders open transactions by their number within the register.
     pub(super) fn order_by_register(&mut self) {
         self.is_by_register = true;
     }
@@ -303,7 +303,6 @@ impl StreamOrder {
         }
     }
 
-    /// Until when a transaction waits for its predecessors.
     fn end_of_wait(&self, queue: &StreamQueue, waiting: &Waiting) -> Time {
         let is_first =
             || queue.waiting.values().next().is_some_and(|first| first.position == waiting.position);
@@ -472,7 +471,6 @@ impl StreamOrder {
         items
     }
 
-    /// The earliest time at which the wait of a transaction ends.
     pub(super) fn deadline(&self) -> Option<Time> {
         self.all_waiting().map(|(queue, waiting)| self.end_of_wait(queue, waiting)).min()
     }
@@ -512,7 +510,6 @@ impl StreamOrder {
         })
     }
 
-    /// Ends the wait in the stream that has the lowest waiting position.
     fn skip_missing_of_oldest(&mut self, items: &mut Vec<FeedItem>) {
         let first = |queue: &StreamQueue| queue.waiting.values().map(|waiting| waiting.position).min();
         let positions = self.streams.iter().filter_map(|(stream, queue)| Some((first(queue)?, *stream)));

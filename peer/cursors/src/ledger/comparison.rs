@@ -10,6 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::sequence::{Series, Stream};
 use sorcha_peer_core::types::{PeerId, WallTime};
 
@@ -32,7 +33,6 @@ pub(super) struct ReportedRanges {
 }
 
 impl ReportedRanges {
-    /// Keeps a report until the next check.
     pub(super) fn receive(&mut self, ranges: Vec<ExpiredRange>) {
         self.received.extend(ranges);
         self.received.truncate(RANGES_MAX);
@@ -93,24 +93,11 @@ impl ReportedRanges {
         highest: Option<&BTreeMap<Stream, DatedNumber>>,
         store: &dyn LedgerStore,
     ) -> BTreeMap<Stream, Vec<Run>> {
-        // `oldest_held` is read before `own`, so that a transaction that expires between the reads is in
-        // `own`. For the open registers (`None`), the oldest transaction counts instead of the retention
-        // limit, because that limit rises before all older transactions are removed.
+        // `oldest_held` is read first, so that a transaction that expires between the reads is in `own`.
         let mut oldest_held = store.kept_from();
+        // The retention limit of the open registers (`None`) rises before all older transactions are removed.
         oldest_held.insert(None, store.oldest_open().unwrap_or(WallTime::from_unix_ms(u64::MAX)));
         let own = OwnRanges::read(store);
-
-        // The number from which the store holds nothing of a range; `None` if that is unknown. It is 0 if the
-        // range is older than all stored transactions, and otherwise follows the highest number that arrived.
-        let find_first_unheld = |range: &ExpiredRange| {
-            if range.published < *oldest_held.get(&range.stream.private())? {
-                return Some(0);
-            }
-            if range.is_of_open_register() {
-                return None;
-            }
-            highest?.get(&range.stream).map_or(0, |number| number.sequence).checked_add(1)
-        };
         let due: Vec<ExpiredRange> = self.list_due(periods).collect();
         let mut absent: BTreeMap<Stream, Vec<Run>> = BTreeMap::new();
         for ranges in due.chunk_by(|one, next| one.stream == next.stream) {
@@ -127,7 +114,7 @@ impl ReportedRanges {
                 // A member may have removed transactions before it learned that they are void, which means
                 // after their origin's last valid number in the private register.
                 let Some(range) = last_valid.map_or(Some(*range), |last| range.up_to(last)) else { continue };
-                let Some(first_unheld) = find_first_unheld(&range) else { continue };
+                let Some(first_unheld) = find_first_unheld(&range, &oldest_held, highest) else { continue };
                 let first = first_unheld.max(first_expected);
                 for (from, to) in own.lacks(&range).into_iter().filter(|(_, to)| *to >= first) {
                     absent.entry(stream).or_default().push((from.max(first), to));
@@ -136,6 +123,22 @@ impl ReportedRanges {
         }
         absent
     }
+}
+
+/// The number from which the store holds nothing of a range; `None` if that is unknown. It is 0 if the range
+/// is older than all stored transactions, and otherwise follows the `highest` number that has arrived.
+fn find_first_unheld(
+    range: &ExpiredRange,
+    oldest_held: &BTreeMap<Option<RegisterId>, WallTime>,
+    highest: Option<&BTreeMap<Stream, DatedNumber>>,
+) -> Option<u64> {
+    if range.published < *oldest_held.get(&range.stream.private())? {
+        return Some(0);
+    }
+    if range.is_of_open_register() {
+        return None;
+    }
+    highest?.get(&range.stream).map_or(0, |number| number.sequence).checked_add(1)
 }
 
 /// The highest of these numbers in each stream.

@@ -81,8 +81,7 @@ pub(crate) fn inspect(
         listed.add(rows.iter().map(|(_, row)| (row.key.id, row.position)));
         rows.iter().map(|(_, row)| row.key.id).collect()
     };
-    // The four cases: the caller already has this fingerprint and wants no details; the range is small enough
-    // to list; the range is large and the caller wants its first ids; the range is large and is split.
+    // A caller that already has this fingerprint gets no details. `parts == 0` asks for the first ids only.
     let detail = if query.unless == Some(fingerprint) {
         RangeDetail::Parts(Vec::new())
     } else if fingerprint.count <= u64::from(query.ids_max) {
@@ -150,7 +149,6 @@ fn find_spans(
 }
 
 impl Span {
-    /// Turns a key of this span into a bound, as peers exchange it.
     fn bound(&self, key: SyncKey) -> SyncBound {
         let register = self.register.map_or(RegisterId::MIN, |register| register.id);
         SyncBound { register, published: key.published, id: *key.id.as_bytes() }
@@ -293,7 +291,7 @@ fn split(
 ) -> Result<Vec<(SyncBound, Fingerprint)>, StoreError> {
     let wanted = u64::from(query.parts.clamp(1, SUBRANGES_MAX)).min(count);
     // A cut may miss its ideal place by this many transactions, a quarter of a subrange. That saves most
-    // steps of the search in `take_first`.
+    // steps of the search in `find_pivot`.
     let tolerance = count / (4 * wanted);
     // The number of transactions before each cut: 25, 50 and 75 for 100 transactions in four subranges.
     let mut ends = (1..wanted).map(|cut| count * cut / wanted).peekable();
@@ -336,20 +334,29 @@ fn take_first(
     count: u64,
     tolerance: u64,
 ) -> Result<(SyncKey, Fingerprint), StoreError> {
-    // Search for a key, the pivot, that has about `count` transactions below it. This is a binary search in
-    // all slices at once. A slice's cut is its first rank whose key is at least the pivot, and its window is
-    // the range of ranks in which the final cut may still lie.
-    //
-    // Each step takes the middle key of every window, and tries their median as the pivot. If too many
-    // transactions lie below the pivot, every window shrinks to the ranks before its cut, and otherwise to
-    // the ranks after it. Each step thus halves at least half of the windows.
+    let (pivot, cuts) = find_pivot(slices, count, tolerance)?;
+    let mut taken = Fingerprint::default();
+    let mut last_taken = first_key_at(WallTime::default());
+    for (slice, cut) in slices.iter_mut().zip(cuts).filter(|(slice, cut)| *cut > slice.ranks.start) {
+        let fingerprint = slice.fingerprint_before(cut)?;
+        last_taken = last_taken.max(slice.key_at(cut - 1)?);
+        taken.merge(&fingerprint);
+        slice.fingerprint.subtract(&fingerprint);
+        slice.ranks.start = cut;
+    }
+    slices.retain(|slice| slice.fingerprint.count > 0);
+    Ok((separator(last_taken, pivot), taken))
+}
+
+/// Finds a key, the *pivot*, that has `count` transactions below it, give or take `tolerance`. Also returns
+/// each slice's *cut*: its first rank whose key is at least the pivot.
+///
+/// This is a binary search in all slices at once. A slice's *window* is the range of ranks in which its final
+/// cut may still lie. Each step halves at least half of the windows.
+fn find_pivot(slices: &[Slice<'_>], count: u64, tolerance: u64) -> Result<(SyncKey, Vec<u32>), StoreError> {
     let mut windows: Vec<Range<u32>> = slices.iter().map(|slice| slice.ranks.clone()).collect();
-    let (pivot, cuts) = loop {
-        let open = slices.iter().zip(&windows).filter(|(_, window)| !window.is_empty());
-        let middles = open.map(|(slice, window)| slice.key_at(window.start.midpoint(window.end)));
-        let mut middles = middles.collect::<Result<Vec<_>, _>>()?;
-        let median = middles.len() / 2;
-        let (_, &mut pivot, _) = middles.select_nth_unstable(median);
+    loop {
+        let pivot = pick_median_key(slices, &windows)?;
         let mut cuts = Vec::with_capacity(slices.len());
         let mut below = 0;
         for (slice, window) in slices.iter().zip(&windows) {
@@ -358,7 +365,7 @@ fn take_first(
             cuts.push(cut);
         }
         if below.abs_diff(count) <= tolerance {
-            break (pivot, cuts);
+            return Ok((pivot, cuts));
         }
         for ((slice, window), cut) in slices.iter().zip(&mut windows).zip(cuts) {
             if below > count {
@@ -372,18 +379,17 @@ fn take_first(
                 }
             }
         }
-    };
-    let mut taken = Fingerprint::default();
-    let mut last = first_key_at(WallTime::default());
-    for (slice, cut) in slices.iter_mut().zip(cuts).filter(|(slice, cut)| *cut > slice.ranks.start) {
-        let fingerprint = slice.fingerprint_before(cut)?;
-        last = last.max(slice.key_at(cut - 1)?);
-        taken.merge(&fingerprint);
-        slice.fingerprint.subtract(&fingerprint);
-        slice.ranks.start = cut;
     }
-    slices.retain(|slice| slice.fingerprint.count > 0);
-    Ok((separator(last, pivot), taken))
+}
+
+/// Takes the middle key of each window that is not empty, and returns the median of those keys.
+fn pick_median_key(slices: &[Slice<'_>], windows: &[Range<u32>]) -> Result<SyncKey, StoreError> {
+    let open = slices.iter().zip(windows).filter(|(_, window)| !window.is_empty());
+    let middles = open.map(|(slice, window)| slice.key_at(window.start.midpoint(window.end)));
+    let mut middles = middles.collect::<Result<Vec<_>, _>>()?;
+    let median = middles.len() / 2;
+    let (_, &mut key, _) = middles.select_nth_unstable(median);
+    Ok(key)
 }
 
 /// The shortest key that is greater than `left` and at most `right`. The rest of its id is zeros, which makes

@@ -24,6 +24,7 @@ use crate::index::open_totals::{OpenRegisterList, OpenTotals, OpenTotalsCache};
 use crate::index::ranges::{Selected, inspect};
 use crate::index::table_format::Times;
 use crate::shared::Shared;
+use crate::state::State;
 use crate::types::CursorLag;
 
 /// Answers the range queries of a reconciliation with another peer. They cover the registers in `selection`,
@@ -116,8 +117,7 @@ pub(crate) fn read_last_numbers(
 ///
 /// A cursor has acknowledged every position up to `cursor.position`, and some later ones out of order. If it
 /// has acknowledged 1 to 10 and 13, and the store holds 1 to 15, then `ahead` is 1, and `behind` is 4 if the
-/// filter matches them all. `has_gap` says that the oldest unacknowledged transactions are gone, and that the
-/// filter may have matched one of them.
+/// filter matches them all.
 ///
 /// An *earlier track* is the cursor's progress under a previous filter. A transaction that such a track has
 /// passed is not delivered again. It therefore counts as `ahead` instead of `behind`, and its removal is no
@@ -125,40 +125,40 @@ pub(crate) fn read_last_numbers(
 pub(crate) fn read_cursor_lag(shared: &Shared, name: &str) -> Result<Option<CursorLag>, StoreError> {
     let contents = shared.contents.lock();
     let state = &contents.state;
-    let positions = &contents.state.positions;
     let Some(cursor) = state.cursors.current_state(name) else { return Ok(None) };
     let filter = state.cursors.get(name).and_then(|cursor| cursor.filter.clone()).unwrap_or_default();
     let earlier = state.cursors.earlier_tracks(name);
-    // Whether an unacknowledged transaction before the oldest held one is gone, be it through retention or
-    // damage. That is a gap only if the subscriber may have wanted it, which `has_gap` checks below.
-    let has_lost = positions.count_unacknowledged(&cursor, positions.before_oldest()) > 0;
-    let ahead: u64 =
-        cursor.ahead.iter().map(|(from, to)| positions.held.range_cardinality(*from..=*to)).sum();
+    let has_gap = has_gap(state, &filter, &cursor, &earlier);
+    let count_held = |(from, to): (u64, u64)| state.positions.held.range_cardinality(from..=to);
+    let ahead: u64 = cursor.ahead.iter().map(|(from, to)| count_held((*from, *to))).sum();
     let replica = state.cursors.replica(name);
     let parked = replica.map_or(0, |replica| replica.parked.present().count() as u32);
     let server = replica.and_then(|replica| replica.claim).map(|claim| claim.server);
-    // Whether an earlier track has passed all removed transactions of this origin and register. `last` is the
-    // highest position among them.
-    let is_passed = |origin: &PeerId, register: &str, last: u64| {
-        earlier.iter().any(|track| track.state.position >= last && track.selection.matches(origin, register))
-    };
-    let is_unfiltered = filter.matches_all() && earlier.is_empty();
-    let has_gap =
-        has_lost && (is_unfiltered || state.may_have_removed_except(cursor.position + 1, &filter, is_passed));
-    // `lacks` returns the unacknowledged parts of a run, so `is_passed_earlier` is true if an earlier track
-    // has acknowledged any position in the run. Without such a run and without a filter, counting the held
-    // positions is enough. Otherwise each transaction must be matched against the filters, in the index.
-    let unread = cursor.lacks((cursor.position.saturating_add(1), positions.head));
+    // `lacks` returns the unacknowledged parts of a run.
+    let unread = cursor.lacks((cursor.position.saturating_add(1), state.positions.head));
     let is_passed_earlier = |&run| earlier.iter().any(|track: &EarlierTrack| track.state.lacks(run) != [run]);
-    let counts = if filter.matches_all() && !unread.iter().any(is_passed_earlier) {
-        let waiting = unread.into_iter().map(|(from, to)| positions.held.range_cardinality(from..=to)).sum();
-        UnreadCounts { waiting, passed_earlier: 0 }
+    let wants_all_unread = filter.matches_all() && !unread.iter().any(is_passed_earlier);
+    let counts = if wants_all_unread {
+        UnreadCounts { waiting: unread.into_iter().map(count_held).sum(), passed_earlier: 0 }
     } else {
         count_unread(contents, &filter, &cursor, &earlier)?
     };
     let ahead = ahead + counts.passed_earlier;
     let behind = counts.waiting;
     Ok(Some(CursorLag { name: name.to_owned(), state: cursor, behind, has_gap, ahead, parked, server }))
+}
+
+/// Whether the oldest unacknowledged transactions are gone, through retention or damage, and the subscriber
+/// may have wanted one of them.
+fn has_gap(state: &State, filter: &CursorFilter, cursor: &CursorState, earlier: &[EarlierTrack]) -> bool {
+    let has_lost = state.positions.count_unacknowledged(cursor, state.positions.before_oldest()) > 0;
+    // Whether an earlier track has passed all removed transactions of this origin and register. `last` is the
+    // highest position among them.
+    let is_passed = |origin: &PeerId, register: &str, last: u64| {
+        earlier.iter().any(|track| track.state.position >= last && track.selection.matches(origin, register))
+    };
+    let is_unfiltered = filter.matches_all() && earlier.is_empty();
+    has_lost && (is_unfiltered || state.may_have_removed_except(cursor.position + 1, filter, is_passed))
 }
 
 /// Counts the transactions that match `filter` and that `cursor` has not acknowledged. Those that an

@@ -24,6 +24,9 @@ use crate::state::losses::LOST_IDS_MAX;
 
 /// The most faults that are logged. The same limit applies to ranges of lost positions, and to lost ids.
 const LOGGED_MAX: usize = 20;
+/// The most ids that are noted from damaged segments. The store remembers only [`LOST_IDS_MAX`] lost ids, but
+/// a damaged record is no loss if retention had removed its transaction. Guess: twice as many leave room.
+const DAMAGED_IDS_MAX: usize = 2 * LOST_IDS_MAX;
 
 /// The paths under which damaged files are kept, so that their data can still be recovered.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -45,12 +48,10 @@ struct SegmentDamage {
 pub(crate) struct Findings {
     /// The first [`LISTED_MAX`] faults.
     pub(crate) faults: Vec<Fault>,
-    /// How many further faults were found.
     pub(crate) faults_unlisted: u64,
     /// Observations that are unusual, but that a crash may explain.
     pub(crate) notes: Vec<String>,
     pub(crate) lost: RoaringTreemap,
-    /// The positions in `lost` that were in the outbox.
     lost_from_outbox: RoaringTreemap,
     /// The ids of damaged transactions by position, as far as they are known. Retention may have removed some
     /// of them before.
@@ -108,7 +109,7 @@ impl Findings {
     /// Notes that the transaction of this row lies damaged in a segment.
     pub(crate) fn add_id(&mut self, segment: FileName, row: &Row) {
         self.damaged_segments.entry(segment).or_default().positions.insert(row.position);
-        if self.ids.len() < 2 * LOST_IDS_MAX {
+        if self.ids.len() < DAMAGED_IDS_MAX {
             self.ids.insert(row.position, row.key.id);
         }
     }
@@ -146,7 +147,6 @@ impl Findings {
         self.lost_from_outbox |= positions & outbox;
     }
 
-    /// The lost transactions whose ids are known, with their positions.
     pub(crate) fn lost_ids(&self) -> impl Iterator<Item = (TxId, u64)> {
         self.ids
             .iter()
@@ -154,7 +154,6 @@ impl Findings {
             .map(|(position, id)| (*id, *position))
     }
 
-    /// The record that makes the store remember these losses.
     pub(crate) fn to_loss_record(&self) -> LossRecord {
         LossRecord {
             ids: self.lost_ids().map(LostId::from).collect(),
@@ -169,7 +168,6 @@ impl Findings {
         self.lost.len().max(self.more_may_be_lost.into())
     }
 
-    /// The first [`LISTED_MAX`] lost transactions.
     pub(crate) fn list_lost(&self) -> Vec<LostTransaction> {
         let describe = |position| {
             let is_only_copy = self.lost_from_outbox.contains(position);

@@ -37,12 +37,13 @@ const RECORD_BYTES_MIN: u64 = 100;
 /// An upper bound on the transactions in a missing segment. It exceeds `Limits::segment_entries` plus one
 /// group.
 const SEGMENT_TRANSACTIONS_MAX: u64 = 1 << 17;
+/// Stands for a head if no position may be dismissed as part of an interrupted write.
+const ALL_SYNCED: u64 = u64::MAX;
 
 pub(super) struct Ending {
     /// Whether the writer can append to the last segment: it has no damage, except perhaps an incomplete end,
     /// which is cut off.
     pub(super) continues_last_segment: bool,
-    /// The number to use if a new segment must be begun.
     pub(super) next_segment: u64,
     /// Transactions at higher positions were never acknowledged, as far as the files tell.
     pub(super) confirmed_head: u64,
@@ -72,13 +73,13 @@ pub(super) struct Replay<'a> {
     next_segment: u64,
     /// The length of the segment that was read before, if that is the one before `next_segment`.
     previous_bytes: Option<u64>,
-    /// An upper bound on the transactions in the damaged or missing bytes since the last known position. No
-    /// more positions than this are claimed for those bytes.
-    missing_max: u64,
+    /// How many transactions the damaged or missing bytes since the last known position can have held. Each
+    /// damage adds to it. `claim_up_to` claims no more positions than this, and resets it to 0.
+    claim_budget: u64,
     /// The offset at which the group that is being read begins.
     group_offset: u64,
-    /// The positions up to this one were synced. It is the head before the group that is being read, or
-    /// `u64::MAX` after a segment whose end cannot be an interrupted write.
+    /// The positions up to this one were synced: the head before the group that is being read, or
+    /// [`ALL_SYNCED`]. `finish` derives [`Ending::confirmed_head`] from it.
     synced_head: u64,
     /// The moves whose new record lacks its body, certificate or signature.
     incomplete_moves: Vec<Move>,
@@ -117,13 +118,12 @@ impl<'a> Replay<'a> {
             last_segment: listing.segments.keys().next_back().copied(),
             next_segment,
             previous_bytes: None,
-            missing_max: 0,
+            claim_budget: 0,
             incomplete_moves: Vec::new(),
             continues_last_segment: false,
         }
     }
 
-    /// Scans the next segment, applies its records to the state, and reports its damage.
     pub(super) fn replay_segment(
         &mut self,
         name: FileName,
@@ -136,7 +136,7 @@ impl<'a> Replay<'a> {
         let scanned = scan_segment(self.folder, name, length, |scanned| match scanned {
             Scanned::GroupBegin(at) => self.begin_group(*at),
             Scanned::Damage(range) => {
-                self.missing_max += (range.end - range.start).div_ceil(RECORD_BYTES_MIN);
+                self.claim_budget += (range.end - range.start).div_ceil(RECORD_BYTES_MIN);
                 damage_end = range.end;
                 self.apply_outline(name, range.clone());
             }
@@ -188,7 +188,7 @@ impl<'a> Replay<'a> {
             self.note_truncation(name.number, length, tail.segment_bytes);
         }
         if !is_last || has_read_errors {
-            self.synced_head = u64::MAX;
+            self.synced_head = ALL_SYNCED;
         }
         let is_only_end_damaged = doubtful.iter().all(|range| range.start == scanned.intact_bytes);
         let has_all_synced_bytes = certain.is_empty() && synced_bytes <= length;
@@ -240,11 +240,11 @@ impl<'a> Replay<'a> {
         }
         let outline = self.read_outline(name, synced_bytes);
         let first = outline.items.partition_point(|item| item.offset < bytes.start);
-        let missing_max = self.missing_max;
+        let budget_before = self.claim_budget;
         for item in outline.items[first..].iter().take_while(|item| item.offset < bytes.end) {
             // The outline may lack records: those that an older store wrote without an outline, or the last
             // ones before a power failure. So allow a whole segment's positions to be claimed before an item.
-            self.missing_max = missing_max.max(SEGMENT_TRANSACTIONS_MAX);
+            self.claim_budget = budget_before.max(SEGMENT_TRANSACTIONS_MAX);
             if let Some(change) = item.as_change() {
                 self.apply(change, name, bytes.end);
             } else if item.transaction_id().is_some() {
@@ -256,7 +256,7 @@ impl<'a> Replay<'a> {
                 self.state.add_transaction(item.position, placement);
             }
         }
-        self.missing_max = missing_max;
+        self.claim_budget = budget_before;
     }
 
     /// The outline of the first `synced_bytes` of a segment. Consecutive calls for one segment read it once.
@@ -283,7 +283,7 @@ impl<'a> Replay<'a> {
                 format!("the segments {first} to {last} are missing")
             };
             self.findings.add_fault(FaultKind::Envelope, message);
-            self.missing_max += count.saturating_mul(SEGMENT_TRANSACTIONS_MAX);
+            self.claim_budget += count.saturating_mul(SEGMENT_TRANSACTIONS_MAX);
             for name in self.outlines.iter().filter(|name| (first..=last).contains(&name.number)) {
                 self.apply_outline(*name, 0..u64::MAX);
             }
@@ -300,7 +300,7 @@ impl<'a> Replay<'a> {
                 FaultKind::Envelope,
                 format!("segment {segment} has {length} of its {expected} bytes"),
             );
-            self.missing_max += (expected - length).div_ceil(RECORD_BYTES_MIN);
+            self.claim_budget += (expected - length).div_ceil(RECORD_BYTES_MIN);
         }
     }
 
@@ -312,8 +312,8 @@ impl<'a> Replay<'a> {
         if last < positions.head {
             return;
         }
-        let missing_max = std::mem::take(&mut self.missing_max);
-        if last == positions.head || missing_max == 0 || !self.has_history {
+        let claim_budget = std::mem::take(&mut self.claim_budget);
+        if last == positions.head || claim_budget == 0 || !self.has_history {
             return;
         }
         // Positions jump ahead at each start of the peer, so that a store that was restored from a copy does
@@ -331,7 +331,7 @@ impl<'a> Replay<'a> {
             self.state.removed.add_unknown(run_head);
             positions.raise_head(run_head);
         }
-        if last - positions.head <= missing_max {
+        if last - positions.head <= claim_budget {
             positions.held.insert_range(positions.head + 1..=last);
         } else {
             let message = format!(
@@ -368,7 +368,7 @@ impl<'a> Replay<'a> {
         }
         if !self.has_history {
             self.state.removed.add_unknown(self.state.positions.head);
-            confirmed_head = u64::MAX;
+            confirmed_head = ALL_SYNCED;
         }
         // Undo the moves that a crash has interrupted. Their new records are incomplete and were never
         // acknowledged, so each transaction is missing or set aside again at its old position.

@@ -45,6 +45,16 @@ pub(crate) struct ReadPoint {
     pub(crate) count: u64,
 }
 
+/// What the index of ids says about the positions of a damaged store.
+struct IdIndex {
+    listed: RoaringTreemap,
+    /// The [`id_prefix`] of the transaction at each listed position.
+    prefixes: HashMap<u64, [u8; 8]>,
+    /// The positions that must have a transaction, including those that are set aside.
+    required: RoaringTreemap,
+    is_intact: bool,
+}
+
 pub(super) struct Reader<'a> {
     /// `None` if the database does not open.
     tables: Option<&'a ReadTransaction>,
@@ -91,7 +101,6 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Reports a loss if `count` differs from the number of transactions that the database has noted.
     fn check_count(&mut self, count: u64) {
         if self.state.transactions != Some(count) {
             let message = format!(
@@ -102,31 +111,20 @@ impl<'a> Reader<'a> {
     }
 
     /// Visits the transactions after a point in a damaged store, and reports those that cannot be read.
-    ///
-    /// The tables and the raw `pages`, which also show outdated rows, may disagree about a position. The
-    /// first choice is the transaction that the index of ids lists there. The second is the row in the
-    /// tables, and the last is any intact row in the pages.
     pub(super) fn visit_damaged(
         &mut self,
         ReadPoint { after, mut count }: ReadPoint,
         pages: &PageScan,
         visit: &mut Visit<'_>,
     ) -> Result<(), OpenError> {
-        // `indexed` has the positions in the index of ids, and `required` those that must have a transaction.
-        let mut indexed = RoaringTreemap::new();
-        let mut required = self.state.set_aside.clone();
-        let mut indexed_at = HashMap::new();
-        let is_index_intact = self.visit_ids(|id, position, is_required| {
-            indexed_at.insert(position, id_prefix(id));
-            indexed.insert(position);
-            required.extend(is_required.then_some(position));
-        });
+        let index = self.read_id_index();
         let mut unreadable = RoaringTreemap::new();
         if self.tables.is_some() {
             let message = format!("the log cannot be read in full after position {after}");
             self.findings.add_fault(FaultKind::Database, message);
         }
-        let candidates = pages.positions().collect::<RoaringTreemap>() | &indexed | &self.state.set_aside;
+        let candidates =
+            pages.positions().collect::<RoaringTreemap>() | &index.listed | &self.state.set_aside;
         // A private transaction that was set aside and restored has old pages at its earlier positions. This
         // map has the last position of each, so that a later copy is stored as a move.
         let mut private_positions: HashMap<TxId, u64> = HashMap::new();
@@ -135,28 +133,19 @@ impl<'a> Reader<'a> {
             let from_tables = match &row {
                 // The tables have no row here. Trust that only if the position need not have one: a damaged
                 // key hides its row from the tables, and may hide the rows beside it.
-                Some((_, Ok(None))) if !required.contains(position) => continue,
+                Some((_, Ok(None))) if !index.required.contains(position) => continue,
                 Some((tables, Ok(Some(row)))) => self.read_row(tables, position, row),
                 _ => None,
             };
             // An old page may show a transaction that retention has removed since. If the index of ids is
             // intact, skip the positions that the database does not know.
             let has_readable_row = position <= self.state.summary.head && matches!(row, Some((_, Ok(_))));
-            let is_known = indexed.contains(position) || required.contains(position) || has_readable_row;
-            if !is_known && is_index_intact {
+            let is_known =
+                index.listed.contains(position) || index.required.contains(position) || has_readable_row;
+            if !is_known && index.is_intact {
                 continue;
             }
-            // A damaged key can equal the position of another row. The index of ids says which of the two
-            // rows belongs here.
-            let is_indexed = |candidate: &OldTransaction| {
-                indexed_at.get(&position) == Some(&id_prefix(candidate.envelope.id()))
-            };
-            let found = match from_tables {
-                Some(transaction) if is_indexed(&transaction) => Some(transaction),
-                other => pages.transaction(position, &self.signatures, is_indexed).or(other),
-            };
-            let Some(transaction) = found.or_else(|| pages.transaction(position, &self.signatures, |_| true))
-            else {
+            let Some(transaction) = self.choose_transaction(position, from_tables, pages, &index) else {
                 unreadable.insert(position);
                 continue;
             };
@@ -173,13 +162,49 @@ impl<'a> Reader<'a> {
             count += 1;
         }
         self.findings.more_may_be_lost |=
-            !is_index_intact || Some(count + unreadable.len()) < self.state.transactions;
+            !index.is_intact || Some(count + unreadable.len()) < self.state.transactions;
+        self.report_unreadable(&unreadable);
+        Ok(())
+    }
+
+    /// Chooses between the tables and the raw `pages`, which also show outdated rows. A damaged key can equal
+    /// the position of another row, so the first choice is the transaction that the index of ids lists there.
+    /// The second is the row in the tables, and the last is any intact row in the pages.
+    fn choose_transaction(
+        &self,
+        position: u64,
+        from_tables: Option<OldTransaction>,
+        pages: &PageScan,
+        index: &IdIndex,
+    ) -> Option<OldTransaction> {
+        let is_indexed = |candidate: &OldTransaction| {
+            index.prefixes.get(&position) == Some(&id_prefix(candidate.envelope.id()))
+        };
+        let found = match from_tables {
+            Some(transaction) if is_indexed(&transaction) => Some(transaction),
+            other => pages.transaction(position, &self.signatures, is_indexed).or(other),
+        };
+        found.or_else(|| pages.transaction(position, &self.signatures, |_| true))
+    }
+
+    fn report_unreadable(&mut self, unreadable: &RoaringTreemap) {
         let mut ids = BTreeMap::new();
         self.visit_ids(|id, position, _| ids.extend(unreadable.contains(position).then_some((position, id))));
-        unreadable
-            .iter()
-            .for_each(|position| self.findings.add_unreadable(position, ids.get(&position).copied()));
-        Ok(())
+        for position in unreadable {
+            self.findings.add_unreadable(position, ids.get(&position).copied());
+        }
+    }
+
+    fn read_id_index(&self) -> IdIndex {
+        let mut listed = RoaringTreemap::new();
+        let mut prefixes = HashMap::new();
+        let mut required = self.state.set_aside.clone();
+        let is_intact = self.visit_ids(|id, position, is_required| {
+            listed.insert(position);
+            prefixes.insert(position, id_prefix(id));
+            required.extend(is_required.then_some(position));
+        });
+        IdIndex { listed, prefixes, required, is_intact }
     }
 
     /// Calls `visit` for each id in the index, with its position and whether that position must have a
