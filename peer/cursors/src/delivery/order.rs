@@ -134,6 +134,13 @@ struct StreamQueue {
 }
 
 impl StreamQueue {
+    /// The transaction at `position` has let the stream advance.
+    fn note_advance(&mut self, position: u64, until: Time, is_reconciled: bool) {
+        self.advanced_at = position;
+        self.advances_until = until;
+        self.is_catching_up = is_reconciled;
+    }
+
     /// The missing sequences that a transaction has to wait for, within its own incarnation. If `next` is 3
     /// and `before_start` has 5, then sequence 8 waits for the runs 3-4 and 6-7.
     fn missing_before(&self, (incarnation, sequence): Number) -> impl Iterator<Item = Run> {
@@ -383,6 +390,13 @@ impl StreamOrder {
             queue.learned_at = position;
         }
         let (incarnation, sequence) = number;
+        // The usual case needs no place in the queue.
+        if queue.waiting.is_empty() && number == (queue.incarnation, queue.next) {
+            queue.next = sequence.saturating_add(1);
+            queue.note_advance(position, until, is_reconciled);
+            items.push(FeedItem::Transaction { position, late: false });
+            return items;
+        }
         let begins_incarnation = incarnation > queue.incarnation && sequence == 1;
         // The origin has restarted, and its first new transaction came directly while reconciliation was
         // still bringing the older ones. More of those may follow, so the new transaction waits.
@@ -396,9 +410,7 @@ impl StreamOrder {
         items.extend(first.map(|first| FeedItem::Transaction { position: first.position, late: false }));
         let released = queue.release(&mut items);
         if released > 0 {
-            queue.advanced_at = position;
-            queue.advances_until = until;
-            queue.is_catching_up = is_reconciled;
+            queue.note_advance(position, until, is_reconciled);
         }
         self.waiting = self.waiting + usize::from(replaced.is_none()) - released;
         while self.waiting > WAITING_MAX {
