@@ -112,13 +112,13 @@ impl Submissions {
     /// Looks up the submission's idempotency key, or signs it at once if it has none. An ordered submission
     /// without a key still waits for the lookups of earlier ordered ones.
     fn start(&mut self, submission: Box<Submission>, ctx: &mut Context) {
-        let idempotency_key = submission.submit.idempotency_key.clone();
-        let has_key = !idempotency_key.is_empty();
+        let has_key = !submission.submit.idempotency_key.is_empty();
         let is_ordered = submission.submit.is_ordered;
         let would_overtake = is_ordered && !self.ordered_lookups.is_empty();
         if !has_key && !would_overtake {
             return self.sign(submission, ctx);
         }
+        let idempotency_key = submission.submit.idempotency_key.clone();
         let op = self.wait(submission, ctx);
         if is_ordered {
             // Without a key there is nothing to look up, so the result is known at once: no duplicate.
@@ -176,10 +176,10 @@ impl Submissions {
 
     /// Adds a submission to `waiting`. Returns the id with which `take` gets it back.
     fn wait(&mut self, submission: Box<Submission>, ctx: &mut Context) -> OpId {
-        let key = submission.submit.idempotency_key.clone();
+        let key = Some(&submission.submit.idempotency_key).filter(|key| !key.is_empty()).cloned();
         self.wanting_holders += usize::from(submission.submit.holders_wanted > 0);
         let op = self.waiting.begin(submission, ctx);
-        if !key.is_empty() {
+        if let Some(key) = key {
             self.keys.insert(key, op);
         }
         op
