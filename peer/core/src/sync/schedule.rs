@@ -41,8 +41,7 @@ const PRIVATE_QUEUE_MAX: usize = 256;
 /// Shortest timeout for the remote peer's next message. Guess: a read of a busy store.
 const ANSWER_TIMEOUT_MIN: Duration = Duration::from_millis(300);
 /// This many own rounds may time out in a row before the timeout grows, because lost frames explain them.
-/// Each further one doubles the timeout, as the cause may be load. If a fifth of all frames is lost, four
-/// rounds in a row time out one time in sixty.
+/// Each further one doubles the timeout, as the cause may be load. Guess.
 const TIMEOUTS_WITHOUT_BACKOFF: u32 = 3;
 /// Cap on `Schedule::timeouts_in_a_row`. At this count, the timeout has already reached `ANSWER_TIMEOUT_MAX`.
 const TIMEOUTS_MAX: u32 = TIMEOUTS_WITHOUT_BACKOFF + 3;

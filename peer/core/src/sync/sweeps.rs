@@ -43,8 +43,7 @@ const HEAD_START: Duration = Duration::from_secs(30);
 /// After an ordinary round, the steps of sweeps have priority over queued rounds for this long. Guess: time
 /// for many steps, and little delay for a drain.
 const PRIORITY_PERIOD: Duration = Duration::from_secs(1);
-/// Unanswered steps in a row after which a sweep is abandoned. If a fifth of all frames is lost, that happens
-/// once in 3,500 steps.
+/// Unanswered steps in a row after which a sweep is abandoned. Guess.
 const FAILURES_MAX: u32 = 8;
 /// When a sweep's results expire, the next sweep fetches the refused transactions again. Each refused
 /// transaction adds this much to the lifetime of the results, so that at most ten a second are fetched.

@@ -186,8 +186,6 @@ pub(crate) fn successor_links<'a>(
 ///
 /// With many missed pushes, a dialable peer enlarges its later waves by the same factor as its first wave. A
 /// peer that is not dialable makes them smaller, because its neighbours get announcements from many peers.
-/// Simulated with 100 peers at 20 ms, four of five behind NAT, and a fifth of all frames lost: the time to
-/// reach the last peer is 433 instead of 683 ms (p95).
 pub(crate) fn wave_links(peers: usize, first: usize, lossy: bool, is_dialable: bool) -> usize {
     match (lossy, is_dialable) {
         (false, _) => WAVE_LINKS,

@@ -25,9 +25,7 @@ pub(crate) const ANNOUNCED_BOUNDS: Bounds = Bounds {
 const ANNOUNCERS_MAX: usize = 8;
 /// Announcers asked at a time, after the first one.
 const PARALLEL_FETCHES: usize = 2;
-/// How many times each announcer is asked, since a request or its answer may be lost. If a fifth of all
-/// frames is lost, a third of these exchanges fail, and three in a row fail one time in twenty (simulated,
-/// 1,000 peers, half of them behind NAT: 99.995 instead of 99.93 % within 3 s).
+/// How many times each announcer is asked, since a request or its answer may be lost. Guess.
 const ROUNDS_MAX: u8 = 3;
 
 /// The state of the fetch of one transaction.

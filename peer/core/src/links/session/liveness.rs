@@ -34,8 +34,7 @@ pub(super) const SILENCE_MAX: Duration = Duration::from_secs(60);
 /// A peer that stays silent for this long after frames were sent to it is suspect: it should acknowledge
 /// within `ACK_DELAY` and a round trip. Guess: long enough for a lost TCP segment and a busy disk.
 const ANSWER_WAIT_MIN: Duration = Duration::from_secs(2);
-/// Unanswered frames needed to make a peer suspect. If a fifth of all frames is dropped, one link in twenty
-/// is wrongly suspect.
+/// Unanswered frames needed to make a peer suspect. Guess.
 pub(super) const UNANSWERED_MIN: u32 = 3;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
