@@ -82,7 +82,6 @@ pub(crate) enum DurabilityOperation {
     Retry,
     /// Loads a transaction of the outbox to push it first on a new link.
     FirstPush(Candidate),
-    /// Lists the outbox in the store.
     List,
     /// Finds out whether a transaction that a caller waits for is private.
     LookUp(TxId),
@@ -119,6 +118,22 @@ fn answer_holders(answers: impl IntoIterator<Item = HoldersAnswer>, ctx: &mut Co
     for (token, holders) in answers {
         ctx.output(Output::HoldersReply { token, holders: holders as u32 });
     }
+}
+
+/// Whether a round shows a copy of a transaction; `None` if the round was about other registers.
+fn proves_copy(round: &Coverage<'_>, judge: &CopyJudge<'_>, tx: Publication, ctx: &Context) -> Option<bool> {
+    let is_compared = tx.published >= round.compared_from(tx.private, ctx)?;
+    Some(is_compared && judge.judge(tx.private, Some(tx.published), ctx).is_second_copy())
+}
+
+/// The outbox transactions of a round's registers for which the round proves no copy, such as those that were
+/// too old when it began. They may exist nowhere else, so a drain treats them as missing.
+fn list_unproven(outbox: &Outbox, round: &Coverage<'_>, judge: &CopyJudge<'_>, ctx: &Context) -> Vec<TxId> {
+    let unproven = outbox.publications().filter(|(id, publication)| {
+        proves_copy(round, judge, *publication, ctx)
+            .is_some_and(|is_proven| !is_proven || outbox.is_republished_after(id, round.began))
+    });
+    unproven.map(|(id, _)| id).collect()
 }
 
 impl Durability {
@@ -259,34 +274,21 @@ impl Durability {
         let is_destination_of = |private| values.get(&private) == Some(&CopyValue::Counts);
         let counted: Vec<RegisterId> =
             registers.iter().copied().filter(|id| is_destination_of(Some(*id))).collect();
-        // Whether the round shows a copy of a transaction; `None` if the round was about other registers.
-        let proves = |Publication { private, published }: Publication, ctx: &Context| {
-            let is_compared = published >= coverage.compared_from(private, ctx)?;
-            Some(is_compared && judge.judge(private, Some(published), ctx).is_second_copy())
-        };
         for (private, value) in &values {
-            let is_proven = |publication| proves(publication, ctx) == Some(true);
+            let is_proven = |publication| proves_copy(coverage, &judge, publication, ctx) == Some(true);
             self.outbox.covered(*private, *value, began, is_proven, missing_remotely);
         }
         self.schedule_outbox_write(ctx);
         self.count_holder(coverage, &judge, ctx);
         let session = links.active_link_to(&peer);
-        let (counted, missing_remotely) = self.add_old_transactions(coverage, counted, session, ctx);
+        let (counted, mut missing_remotely) = self.add_old_transactions(coverage, counted, session, ctx);
         if session.is_some() {
             // Before this peer leaves a private register, it checks which transactions only it holds. The
             // round is evidence for that check.
             ctx.copy_checks.note_round(began, &counted, &missing_remotely);
         }
         if let Some(drain) = &mut self.drain {
-            // The round has skipped the outbox transactions that were too old when it began. They may exist
-            // nowhere else, so the drain treats them as missing.
-            let outbox = &self.outbox;
-            let unproven = outbox.publications().filter(|(id, publication)| {
-                proves(*publication, ctx)
-                    .is_some_and(|is_proven| !is_proven || outbox.is_republished_after(id, began))
-            });
-            let missing_remotely: Vec<TxId> =
-                missing_remotely.into_iter().chain(unproven.map(|(id, _)| id)).collect();
+            missing_remotely.extend(list_unproven(&self.outbox, coverage, &judge, ctx));
             if scope == Scope::Private {
                 // The drain must not ask the peer about a register that it has lost during the round.
                 if registers.iter().all(|id| ctx.registers.may_disclose(Some(*id), &peer)) {
@@ -537,7 +539,6 @@ impl Durability {
         }
     }
 
-    /// Loads transactions of the outbox to push them again.
     pub(crate) fn retry_outbox(&mut self, ids: &[TxId], ctx: &mut Context) {
         for id in ids.iter().take(IDS_PER_FRAME_MAX) {
             if self.outbox.retry(id) {

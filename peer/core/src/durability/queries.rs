@@ -43,6 +43,12 @@ fn list_queued(links: &Links) -> BTreeSet<(LinkId, TxId)> {
     slow.flat_map(|session| session.ids_in_flight().map(|id| (session.link, id))).collect()
 }
 
+/// Only idle links are asked about the outbox. On a busy link a transaction may merely be queued, and its
+/// acknowledgement will take it out of the outbox.
+fn is_idle(session: &Session, ctx: &Context) -> bool {
+    !session.is_sending_backlog(ctx.now.time) && !session.is_queueing(ctx.now.time)
+}
+
 impl Durability {
     /// Queries peers about the transactions that callers wait for, and answers the callers that have timed
     /// out.
@@ -137,25 +143,14 @@ impl Durability {
                 can_confirm(session, *private, ctx)
                     && (private.is_some() || !has_full_holder || holds_all_open(session, ctx))
             };
-            // Only idle links are asked. On a busy link the transaction may merely be queued, and its
-            // acknowledgement will take it out of the outbox.
-            let is_idle = |session: &Session, ctx: &Context| {
-                !session.is_sending_backlog(ctx.now.time) && !session.is_queueing(ctx.now.time)
-            };
-            let is_link_busy = links.active().any(|session| may_hold(session, ctx) && !is_idle(session, ctx));
+            is_any_link_busy |=
+                links.active().any(|session| may_hold(session, ctx) && !is_idle(session, ctx));
             if let Some(session) =
                 choose_link(|session, ctx| may_hold(session, ctx) && is_idle(session, ctx), links, ctx)
             {
                 let asked = questions.entry(session.peer.id).or_default();
-                // Ask about few ids if the last answer denied all of them. A peer with a full disk denies
-                // everything for hours, and the connection may be metered.
-                let are_bytes_costly = session.line.is_worth_packing();
-                let is_in_vain = self.outbox.was_all_denied && are_bytes_costly;
-                let ids_max =
-                    session.line.list_ids(if is_in_vain { LIST_IDS_MIN } else { IDS_PER_FRAME_MAX });
-                asked.extend(ids.iter().take(ids_max - asked.len()));
+                asked.extend(ids.iter().take(self.choose_list_length(session) - asked.len()));
             }
-            is_any_link_busy |= is_link_busy;
         }
         for (peer, ids) in &questions {
             if let Some(link) = links.active_link_to(peer).map(|session| session.link) {
@@ -175,6 +170,14 @@ impl Durability {
             return;
         }
         self.wake_for_outbox(ctx);
+    }
+
+    /// How many ids of the outbox to ask a peer about: few if the last answer denied all of them. A peer with
+    /// a full disk denies everything for hours, and the connection may be metered.
+    fn choose_list_length(&self, session: &Session) -> usize {
+        let are_bytes_costly = session.line.is_worth_packing();
+        let is_in_vain = self.outbox.was_all_denied && are_bytes_costly;
+        session.line.list_ids(if is_in_vain { LIST_IDS_MIN } else { IDS_PER_FRAME_MAX })
     }
 
     /// Starts a round or sends a ping if a transaction in `questions` has fallen below its floor, so that its

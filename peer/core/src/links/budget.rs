@@ -72,7 +72,6 @@ pub(crate) enum Lane {
     Normal,
 }
 
-/// One thing to be sent in bulk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Item {
     /// An envelope, with its body if that is small.
@@ -148,7 +147,6 @@ pub(crate) struct Bulk {
     /// Bytes of large bodies whose headers were sent, but whose chunks were not. The backlog pauses while
     /// this exceeds the window.
     promised_bytes: u64,
-    /// Bytes sent and not acknowledged.
     pub(super) in_flight_bytes: u32,
     /// Frames sent and not acknowledged.
     pub(super) frames: u16,
@@ -159,8 +157,7 @@ pub(crate) struct Bulk {
     window: BulkWindow,
 
     probe: Option<Probe>,
-    /// When the last probe was sent.
-    probed: Option<Time>,
+    probed_at: Option<Time>,
     /// Set if large data broke the last link to this peer (see `black_holes.rs`). Chunks wait until this
     /// time, and then the first chunk tests the path. While this is set, at most one frame is in flight.
     pub(super) small_frames_until: Option<Time>,
@@ -289,6 +286,25 @@ impl Bulk {
         if self.loading >= LOADS_MAX {
             return false;
         }
+        let has_byte_room = self.under_way() < self.allowed_bytes(lane, line, now);
+        let frames = u32::from(self.frames + self.loading);
+        if lane == Lane::Live {
+            return has_byte_room && frames < FRAMES_MAX;
+        }
+        // Part of a group is loaded and waits for the rest. A further load would delay the whole group.
+        if !self.group.is_empty() {
+            return false;
+        }
+        // Where compression is worth its processor time, transactions are loaded in whole groups.
+        if line.is_worth_packing() && self.loading > self.loading_chunks {
+            // A group that has begun is filled, even beyond the window.
+            return self.loading_bytes() < line.group_bytes();
+        }
+        has_byte_room && frames < self.allowed_frames(line, now)
+    }
+
+    /// The window that applies to the next item of a lane.
+    fn allowed_bytes(&self, lane: Lane, line: &LineEstimate, now: Time) -> u32 {
         let is_live_or_chunk = lane == Lane::Live || matches!(self.queue.front(), Some(Item::Chunk(..)));
         let window_min = if is_live_or_chunk && self.offered_at.is_some_and(|at| now.since(at) < SWARM_TIME) {
             SWARM_WINDOW_BYTES
@@ -300,27 +316,15 @@ impl Bulk {
         // Acknowledgements stall while TCP repairs a lost packet, and then arrive all at once. The window
         // grows meanwhile so that the sender keeps its pace, because a burst afterwards would cause the next
         // loss.
-        let stall_bytes = line.stall_bytes(now);
-        let window = self.window_bytes(line).max(line.window_bytes() + stall_bytes).max(window_min);
-        let frames = u32::from(self.frames + self.loading);
-        if lane == Lane::Live {
-            return self.under_way() < window && frames < FRAMES_MAX;
-        }
-        // Part of a group is loaded and waits for the rest. A further load would delay the whole group.
-        if !self.group.is_empty() {
-            return false;
-        }
-        // Where compression is worth its processor time, transactions are loaded in whole groups.
-        if line.is_worth_packing() && self.loading > self.loading_chunks {
-            // A group that has begun is filled, even beyond the window.
-            return self.loading_bytes() < line.group_bytes();
-        }
-        // Limit the number of frames too, to what the line carries in a round trip plus some headroom. Probes
-        // do not show a queue for the remote peer's processor or disk, and such a queue would also delay new
-        // transactions.
+        self.window_bytes(line).max(line.window_bytes() + line.stall_bytes(now)).max(window_min)
+    }
+
+    /// As many frames as the line carries in a round trip, plus some headroom. Bytes are not enough: probes
+    /// do not show a queue for the remote peer's processor or disk, which would also delay new transactions.
+    fn allowed_frames(&self, line: &LineEstimate, now: Time) -> u32 {
         let headroom = line.round_trip() / 4 + QUEUE_DELAY_TARGET;
-        let frames_needed = (line.bytes_per_round_trip(headroom) + stall_bytes) / self.envelope_bytes();
-        self.under_way() < window && frames < frames_needed.clamp(FRAMES_MIN, FRAMES_MAX)
+        let bytes = line.bytes_per_round_trip(headroom) + line.stall_bytes(now);
+        (bytes / self.envelope_bytes()).clamp(FRAMES_MIN, FRAMES_MAX)
     }
 
     fn envelope_bytes(&self) -> u32 {
@@ -402,7 +406,7 @@ impl Bulk {
         line: &LineEstimate,
         now: Time,
     ) -> bool {
-        let is_due = self.probed.is_none_or(|at| now.since(at) >= PROBE_INTERVAL_MIN);
+        let is_due = self.probed_at.is_none_or(|at| now.since(at) >= PROBE_INTERVAL_MIN);
         let has_total_room = total_bytes < total_window.bytes / 2;
         // Until the window's fast initial growth has ended (`settled`), a probe waits for the pending loads.
         // It then follows a full window of data, which lets the window grow the most.
@@ -430,10 +434,9 @@ impl Bulk {
     /// Records a probe that is sent now, while `total_bytes` are in flight on all links.
     pub(super) fn begin_probe(&mut self, total_bytes: u32, now: Time) {
         self.probe = Some(Probe { at: now, link_bytes: self.in_flight_bytes, total_bytes });
-        self.probed = Some(now);
+        self.probed_at = Some(now);
     }
 
-    /// Whether the pending probe was sent at this time.
     pub(super) fn is_probe(&self, sent: Time) -> bool {
         self.probe.as_ref().is_some_and(|probe| probe.at == sent)
     }

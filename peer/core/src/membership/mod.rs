@@ -2,9 +2,7 @@
 //!
 //! The grid decides which links this peer needs: to all members of its own row, and a few into each other
 //! row. A member that a peer cannot reach is reported *missing* to other peers, which check that themselves.
-//! A member that stays unreachable is *forgotten*: it is dropped from the member table. A peer is *cut off*
-//! if it has no link, or only shortcuts and relayed links that may run through them. It then cannot tell
-//! which members have failed.
+//! A member that stays unreachable is forgotten.
 //!
 //! | part | owns | timer |
 //! |---|---|---|
@@ -253,7 +251,6 @@ impl Membership {
         ctx: &mut Context,
     ) {
         let peer = record.peer;
-        let uri = record.record.uri.clone();
         let now = ctx.now.time;
         let from_itself = peer == from;
         // A record is news if it is being spread, as opposed to sent in answer to a request.
@@ -282,15 +279,7 @@ impl Membership {
         }
         match change {
             Change::None => return,
-            Change::Joined => {
-                ctx.output(Output::SaveRecord { record: record.clone() });
-                ctx.event(Event::PeerJoined { peer, uri });
-                // The lower id dials first, so that duplicate links are rare. A peer without an address
-                // cannot be dialled, so it never waits.
-                let is_first = ctx.me < peer || ctx.config.advertise.is_empty();
-                let wait = if is_first { Duration::ZERO } else { HIGHER_ID_WAIT };
-                self.connector.dial_scheduler.contacts.renewed(&peer, now + wait);
-            }
+            Change::Joined => self.add_member(record, ctx),
             Change::Renewed => {
                 ctx.output(Output::SaveRecord { record: record.clone() });
                 self.connector.record_renewed(&peer, &self.directory, ctx);
@@ -298,24 +287,10 @@ impl Membership {
             // `false`: the member has not fallen silent.
             Change::Left => self.drop_member(record, "it said that it leaves", false, ctx),
         }
-        if let Some(session) = links.active_link_to_mut(&peer) {
-            session.reachable = self.directory.is_reachable(&peer);
-            session.location = record.record.location();
-            session.apart = FailureDomains::between(&ctx.config, &record.record);
-            // The link may still use the member's old certificate. If so, the driver opens a new link.
-            if has_new_certificate && session.dialled {
-                let link = session.link;
-                let certificate = record.certificate.clone();
-                ctx.output(Output::RenewLink { link, certificate });
-            }
-        }
+        self.update_link(record, has_new_certificate, links, ctx);
         if change != Change::Left {
-            self.connector.dial_scheduler.bootstrap.claimed(
-                &record.record.addresses,
-                &peer,
-                now,
-                &mut ctx.rng,
-            );
+            let bootstrap = &mut self.connector.dial_scheduler.bootstrap;
+            bootstrap.claimed(&record.record.addresses, &peer, now, &mut ctx.rng);
         }
         self.update_rows(ctx);
         self.connector.dial_scheduler.changed(&peer, &self.directory, links, ctx);
@@ -340,6 +315,29 @@ impl Membership {
         // otherwise stop here.
         if is_news || from_itself || change == Change::Renewed {
             self.gossip.forward_record(record.clone(), is_plain_renewal, ctx);
+        }
+    }
+
+    /// Saves a new member's record, emits `PeerJoined`, and sets the time from which it may be dialled.
+    fn add_member(&mut self, record: &Arc<SignedRecord>, ctx: &mut Context) {
+        ctx.output(Output::SaveRecord { record: record.clone() });
+        ctx.event(Event::PeerJoined { peer: record.peer, uri: record.record.uri.clone() });
+        // The lower id dials first, so that duplicate links are rare. A peer without an address cannot be
+        // dialled, so it never waits.
+        let is_first = ctx.me < record.peer || ctx.config.advertise.is_empty();
+        let wait = if is_first { Duration::ZERO } else { HIGHER_ID_WAIT };
+        self.connector.dial_scheduler.contacts.renewed(&record.peer, ctx.now.time + wait);
+    }
+
+    /// Updates the link to a member, if there is one, from the member's new record.
+    fn update_link(&self, record: &SignedRecord, has_new_cert: bool, links: &mut Links, ctx: &mut Context) {
+        let Some(session) = links.active_link_to_mut(&record.peer) else { return };
+        session.reachable = self.directory.is_reachable(&record.peer);
+        session.location = record.record.location();
+        session.apart = FailureDomains::between(&ctx.config, &record.record);
+        // The link may still use the member's old certificate. If so, the driver opens a new link.
+        if has_new_cert && session.dialled {
+            ctx.output(Output::RenewLink { link: session.link, certificate: record.certificate.clone() });
         }
     }
 

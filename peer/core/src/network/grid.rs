@@ -121,8 +121,7 @@ pub fn row(peer: &PeerId, rows: u32) -> u32 {
 /// links to other rows.
 pub(crate) fn links_expected(peers: usize, rows: u32) -> usize {
     let rows = rows.max(1) as usize;
-    // The factor 2 counts the links that this peer dials and those that it accepts. The factor 3/4 is an
-    // estimate: a peer dials only the links that its accepted ones leave missing.
+    // The factor 2 counts the links that this peer dials and those that it accepts. The 3/4 is a guess.
     peers / rows + 2 * LINKS_PER_ROW * (rows - 1) * 3 / 4
 }
 

@@ -65,7 +65,6 @@ pub(crate) enum DeclarationSource {
 }
 
 impl DeclarationSource {
-    /// The token of the caller that waits.
     fn token(self) -> Option<u64> {
         match self {
             Self::Caller(token) | Self::Backup { token, .. } => Some(token),
@@ -139,6 +138,10 @@ pub(crate) struct Registers {
 }
 
 impl Registers {
+    /// Only `PENDING_MAX` is enforced; the other bounds are allowances. `unsaved` has at most one entry for
+    /// each register, and twice `REGISTERS_MAX` covers this peer's trust domain and one more. Writes and
+    /// reads that this peer starts itself, as in `follow_up`, are never refused, so `operations` is allowed
+    /// that many writes beyond `PENDING_MAX`, and another `REGISTERS_MAX` for `ReadLastNumbers`.
     pub(crate) fn sizes(&self) -> [Size; 2] {
         let pending_max = PENDING_MAX + 3 * REGISTERS_MAX;
         [

@@ -114,7 +114,6 @@ impl Reconciliation {
         self.enqueue_private(peer, ctx);
     }
 
-    /// Queues a round about the private registers that are shared with `peer`, if there are any.
     pub(crate) fn enqueue_private(&mut self, peer: PeerId, ctx: &mut Context) {
         if ctx.registers.shares_any_with(&peer) {
             self.schedule.enqueue(peer, RegisterKind::Private);
@@ -164,7 +163,6 @@ impl Reconciliation {
         }
     }
 
-    /// Queues a round with a random linked peer.
     pub(crate) fn enqueue_random(&mut self, links: &Links, ctx: &mut Context) {
         let peer = match self.crossing.next_partner(links, ctx) {
             Partner::Peer(peer) => Some(peer),
@@ -276,11 +274,41 @@ impl Reconciliation {
             // Whatever a further round brought would be dropped, and the line may be metered.
             return;
         }
-        // Fetch by id what the round found but did not deliver. Another round would need several frames to
-        // find it again, and each of them could be lost too.
         let is_missing =
             |id: &&TxId| transactions.seen.remembered(id, ctx.now.time) == TransactionStatus::New;
         let ids: Vec<TxId> = round.left_over().filter(is_missing).copied().collect();
+        self.fetch_by_id(ids, round, links, ctx);
+        // Only transactions that the round has brought are a reason for another round. Sent transactions are
+        // not, because the remote peer may be unable to store them, and otherwise asks again itself.
+        // Transactions that came as a push are not, because under load every round finds some in flight.
+        let pushed = if self.catch_up.is_caught_up { round.transfer.pushed } else { 0 };
+        let has_brought = round.transfer.received > pushed;
+        self.detours.round_ended(round, has_brought, side == Side::Own, ctx.now.time);
+        self.update_crossings(side, round, has_brought, links, ctx);
+        let is_fruitless_download = side.is_download() && round.transfer.received == 0;
+        let has_own_timed_out = side == Side::Own && round.has_timed_out();
+        if round.is_sweep_step() {
+            // The sweep goes on by itself.
+        } else if has_brought || is_fruitless_download {
+            // Compare again: there may be more, or the download may have kept a sweep from beginning.
+            self.schedule.enqueue(round.peer, round.kind());
+        } else if has_own_timed_out && round.is_private() {
+            self.enqueue_co_members(links, ctx);
+        } else if has_own_timed_out {
+            self.enqueue_random(links, ctx);
+        } else if side == Side::Answer
+            && has_finished_fetching(round, links)
+            && (has_outbox || self.catch_up.lags_in(round, ctx))
+        {
+            // The remote peer has fetched all that it lacked. A round opened by this peer verifies that, and
+            // so confirms the outbox.
+            self.schedule.enqueue(round.peer, round.kind());
+        }
+    }
+
+    /// Fetches the transactions that a round has found but not delivered. Another round would need several
+    /// frames to find them again, and each of those could be lost too.
+    fn fetch_by_id(&mut self, ids: Vec<TxId>, round: &Round, links: &mut Links, ctx: &mut Context) {
         if let Some(link) = links.active_link_to(&round.peer).map(|session| session.link)
             && !ids.is_empty()
             && scope::is_allowed(round, ctx)
@@ -290,12 +318,17 @@ impl Reconciliation {
             let fetch = Message::Fetch { ids, salt: 0, short_ids: Vec::new(), whole: false };
             links.send(link, SendPriority::Control, fetch, ctx);
         }
-        // Only transactions that the round has brought are a reason for another round. Sent transactions are
-        // not, because the remote peer may be unable to store them, and otherwise asks again itself.
-        // Transactions that came as a push are not, because under load every round finds some in flight.
-        let pushed = if self.catch_up.is_caught_up { round.transfer.pushed } else { 0 };
-        let has_brought = round.transfer.received > pushed;
-        self.detours.round_ended(round, has_brought, side == Side::Own, ctx.now.time);
+    }
+
+    /// Reports an ended round to the parts that decide when to compare with another site (`crossing.rs`).
+    fn update_crossings(
+        &mut self,
+        side: Side,
+        round: &Round,
+        has_brought: bool,
+        links: &Links,
+        ctx: &mut Context,
+    ) {
         if !round.is_private() {
             let is_complete = side == Side::Own && (round.is_complete() || round.ends_sweep());
             self.crossing.round_ended(&round.peer, has_brought, is_complete, links, ctx);
@@ -307,24 +340,6 @@ impl Reconciliation {
         }
         if self.crossing.is_deferring() {
             ctx.wake_in(Timer::SyncPeriodic, LOCAL_ROUND_INTERVAL);
-        }
-        if round.is_sweep_step() {
-            // The sweep goes on by itself.
-        } else if has_brought || side.is_download() && round.transfer.received == 0 {
-            // Compare again: there may be more, or a download that has brought nothing may have kept a sweep
-            // from beginning.
-            self.schedule.enqueue(round.peer, round.kind());
-        } else if side == Side::Own && round.has_timed_out() && round.is_private() {
-            self.enqueue_co_members(links, ctx);
-        } else if side == Side::Own && round.has_timed_out() {
-            self.enqueue_random(links, ctx);
-        } else if side == Side::Answer
-            && has_finished_fetching(round, links)
-            && (has_outbox || self.catch_up.lags_in(round, ctx))
-        {
-            // The remote peer has fetched all that it lacked. A round opened by this peer verifies that, and
-            // so confirms the outbox.
-            self.schedule.enqueue(round.peer, round.kind());
         }
     }
 
@@ -378,7 +393,6 @@ impl Reconciliation {
         );
     }
 
-    /// Queries the store about ranges of what a round compares.
     fn summarize(
         &mut self,
         link: LinkId,
@@ -408,8 +422,7 @@ impl Reconciliation {
     /// the caller passes to `compare` afterwards.
     ///
     /// An opening message with ranges starts a round that this peer answers. In a round, a message with
-    /// ranges needs a reply, and one without ranges ends the exchange. A round that this peer cannot answer
-    /// gets an empty reply that is marked as partial, so that it is not taken for "all equal".
+    /// ranges needs a reply, and one without ranges ends the exchange.
     pub(crate) fn receive(
         &mut self,
         link: LinkId,
@@ -427,20 +440,19 @@ impl Reconciliation {
             }
             return Some((sync.want, None));
         }
-        let empty_reply = Step::nothing_compared();
         let scope = sync.scope;
         if sync.opening {
             self.downloads.continue_answered(link, scope, &mut self.schedule, links, ctx);
-        }
-        if sync.opening && !self.start_answering(link, &sync, links, ctx) {
-            send_step(link, (number, scope), empty_reply, StepKind::Reply, links, ctx);
-            return None;
+            if !self.start_answering(link, &sync, links, ctx) {
+                send_empty_reply(link, &sync, links, ctx);
+                return None;
+            }
         }
         // Ignore the message if the round's exchange has ended or a store query is pending.
         let expects_message = |round: &Round| round.expects_message() && round.scope == scope;
         let (side, round) = self.schedule.find(link, number).filter(|(_, round)| expects_message(round))?;
         if !round.count_message() {
-            send_step(link, (number, scope), empty_reply, StepKind::Reply, links, ctx);
+            send_empty_reply(link, &sync, links, ctx);
             ctx.wake_at(Timer::SyncRound, now);
             return None;
         }
@@ -449,8 +461,8 @@ impl Reconciliation {
         round.floor = round.floor.max(sync.floor);
         if round.is_sweep_step() {
             let queries = self.sweeps.queries(round, &mut sync)?;
-            // End the round at the remote peer: a step has only one question and one answer.
-            send_step(link, (number, scope), empty_reply, StepKind::Reply, links, ctx);
+            // A step has only one question and one answer.
+            send_empty_reply(link, &sync, links, ctx);
             self.mark_awaiting_store(link, side, ctx);
             self.summarize(link, side, queries, SyncOperation::Sweep(link, sync), ctx);
             return None;
@@ -465,19 +477,12 @@ impl Reconciliation {
         }
         self.mark_awaiting_store(link, side, ctx);
         ctx.wake_at(Timer::SyncRound, self.schedule.next_timeout(ctx.now.time));
+        let list_ids = choose_list_length(&sync, links.get(link)?);
         // If no range is left above the floor, there is nothing to compare and the answer is empty.
         let ranges = if scope == Scope::Open {
             floor::clip_ranges(sync.ranges, ctx.open_floor().max(sync.floor))
         } else {
             sync.ranges
-        };
-        // A partial opening comes from a sweep. That needs lists of full length, which it gets unless the
-        // connection is slow.
-        let line = &links.get(link)?.line;
-        let list_ids = if sync.opening && sync.partial && !line.is_slow() {
-            SYNC_IDS_MAX
-        } else {
-            line.list_ids(SYNC_IDS_MAX)
         };
         let comparison = Comparison { link, side, round: number, ranges, listed, list_ids };
         Some((sync.want, Some(comparison)))
@@ -508,6 +513,17 @@ impl Reconciliation {
         let queries = ranges::queries(&comparison.ranges, comparison.list_ids);
         self.summarize(comparison.link, comparison.side, queries, SyncOperation::Compare(comparison), ctx);
     }
+}
+
+/// Ends a round at the remote peer. The reply is marked as partial, so that it is not taken for "all equal".
+fn send_empty_reply(link: LinkId, received: &Sync, links: &mut Links, ctx: &mut Context) {
+    send_step(link, (received.round, received.scope), Step::nothing_compared(), StepKind::Reply, links, ctx);
+}
+
+/// How many ids the answer may list. A sweep needs full lists, and gets them unless the line is slow.
+fn choose_list_length(received: &Sync, session: &Session) -> usize {
+    let is_from_sweep = received.opening && received.partial;
+    if is_from_sweep && !session.line.is_slow() { SYNC_IDS_MAX } else { session.line.list_ids(SYNC_IDS_MAX) }
 }
 
 /// Schedules the next periodic round after about the sync interval divided by `rounds_per_interval`.

@@ -206,7 +206,7 @@ impl Tiles {
     /// Replaces the tiles of the question by what the answer and the store's `views` of it show. Returns the
     /// ids that this peer lacks. A tile that differs is replaced by the answer's ranges within it. A tile
     /// that the answer does not mention counts as compared, unless the answer `is_partial` and may have left
-    /// it out.
+    /// it out. The tile is then asked again.
     pub(super) fn apply(
         &mut self,
         answer: &[SyncRange],
@@ -223,11 +223,7 @@ impl Tiles {
             let mut from = self.lower(index);
             while let Some((range, view)) = parts.next_if(|(range, _)| range.upper <= tile.upper) {
                 if from < range.lower {
-                    // The remote peer has skipped this part because it lies below a floor. In a private
-                    // register, the remote peer has only erased transactions there, while this peer may have
-                    // others, so `missing_remotely` is no longer complete.
-                    self.missing_remotely.take_if(|_| range.lower.register != SyncBound::MIN.register);
-                    new.push(Tile::new(range.lower, TileState::Compared));
+                    new.push(self.skip_gap(range.lower));
                 }
                 match &range.content {
                     SyncContent::Ids(theirs) if is_list => {
@@ -238,24 +234,36 @@ impl Tiles {
                 from = range.upper;
             }
             let is_in_answer = from > self.lower(index);
+            // Of a partial answer, only the tiles before the first difference are known to be equal, because
+            // that difference always fits.
+            let may_be_left_out = is_partial && answer.first().is_none_or(|first| first.lower < tile.upper);
             if is_in_answer {
                 // The answer may end within the tile. The rest is then asked again.
                 new.extend((from < tile.upper).then(|| Tile::new(tile.upper, TileState::Unchecked)));
-            } else if is_partial && answer.first().is_none_or(|first| first.lower < tile.upper) {
-                // The answer is partial, so the remote peer may have left this tile out: ask again. Only
-                // tiles before the first difference are known to be equal, because that difference always
-                // fits.
+            } else if may_be_left_out {
                 new.push(tile);
             } else {
-                new.push(Tile { state: TileState::Compared, ..tile });
-                // The remote peer has the expected fingerprint. This peer's own transactions in the tile were
-                // not examined, so `missing_remotely` may be incomplete.
-                self.missing_remotely.take_if(|_| tile.settled.count > 0);
+                new.push(self.accept_unchanged(tile));
             }
         }
         self.asked = new.len();
         self.all.splice(asked, new);
         missing
+    }
+
+    /// Returns the tile for a gap in the answer, which the remote peer has skipped because it lies below a
+    /// floor. In a private register, the remote peer has only erased transactions there, while this peer may
+    /// have others, so `missing_remotely` is no longer complete.
+    fn skip_gap(&mut self, upper: SyncBound) -> Tile {
+        self.missing_remotely.take_if(|_| upper.register != SyncBound::MIN.register);
+        Tile::new(upper, TileState::Compared)
+    }
+
+    /// Returns the tile as compared, because the remote peer has the expected fingerprint. This peer's own
+    /// transactions in the tile were not examined, so `missing_remotely` may be incomplete.
+    fn accept_unchanged(&mut self, tile: Tile) -> Tile {
+        self.missing_remotely.take_if(|_| tile.settled.count > 0);
+        Tile { state: TileState::Compared, ..tile }
     }
 
     /// Adds the tiles of a listed range to `new`. Returns the ids that this peer lacks. If this peer holds

@@ -30,7 +30,7 @@ use crate::dissemination::tables::misses::LossEstimate;
 use crate::membership::Network;
 use crate::network::grid;
 use crate::network::site::SiteId;
-use crate::types::TxId;
+use crate::types::{PeerId, TxId};
 
 /// The batching delay of spare announcements, which are seldom needed. Guess.
 const SPARE_DELAY: Duration = Duration::from_millis(200);
@@ -82,13 +82,8 @@ pub(super) fn announce(
     // If the origin had no link to some sites, it has asked this peer to push to them (`onward`). So this
     // peer also announces to their substitutes.
     if !incoming.push.onward.is_empty() {
-        announce_to_substitutes(
-            envelope,
-            |site| incoming.push.onward.contains(&site),
-            (salt, short),
-            queue,
-            net,
-        );
+        let is_served = |site: SiteId| incoming.push.onward.contains(&site);
+        announce_to_substitutes(envelope, is_served, (salt, short), queue, net);
     }
     let is_from_other_site = net.directory.is_foreign(&incoming.from, net.ctx);
     if is_from_other_site && !incoming.push.head {
@@ -105,21 +100,8 @@ pub(super) fn announce(
     let origin_site = net.directory.foreign_site(&envelope.header().origin, net.ctx);
     foreign.retain(|to| to.live && !incoming.holders.contains(&to.peer) && Some(to.site) != origin_site);
     let id = envelope.id();
-    let me = net.ctx.me;
     let sites = &net.ctx.sites;
-    // Draws lots: true for about `chosen` of the `members` peers of a site. The result depends only on the
-    // ids of the transaction and of the peer, so the peers need no coordination.
-    let is_among =
-        |chosen: usize, members: usize, peer| grid::rank(&id, peer) % (members.max(1) as u64) < chosen as u64;
-    let members = sites.own().map_or(1, |site| site.members);
-    // One peer of each site sends the spare announcement: the peer that got the transaction from another
-    // site. The origin's site has no such peer, so one of its peers, on average, is drawn by lot.
-    let announces_for_site = is_from_other_site || origin_site.is_none() && is_among(1, members, &me);
-    // If the transaction has entered this site without a push to a head, other sites may have missed their
-    // push too. This peer then announces to the next two sites instead of one, and with the short delay.
-    let has_missed_head = is_from_other_site && !(incoming.pushed && incoming.push.head);
-    let next_sites = if has_missed_head { 2 } else { usize::from(announces_for_site) };
-    let delay = if has_missed_head { BATCH_DELAY } else { SPARE_DELAY };
+    let (next_sites, delay) = plan_spares(incoming, net);
     let spares =
         sites.others().filter_map(|site| last_ranked(&id, foreign.iter().filter(|to| to.site == site.id)));
     for to in spares.take(next_sites) {
@@ -135,24 +117,51 @@ pub(super) fn announce(
             match closed {
                 // The peers of that site have no links to each other, so each needs its own announcement.
                 Some(site) if site.is_unlinked() => queue.add(to.link, salt, short, now + BATCH_DELAY),
-                Some(site) if is_among(CLOSED_SITE_RECEIVERS, site.members, &to.peer) => {
+                Some(site) if is_among(CLOSED_SITE_RECEIVERS, site.members, &id, &to.peer) => {
                     queue.add_sparse(to.link, salt, short, now, SPARE_DELAY);
                 }
                 _ => {}
             }
         }
     }
-    // Finally, announce on random links to other sites, in two cases. Partial peers leave gaps in the grids
-    // of sites, which only announcements bridge, so every peer announces if there are any. Otherwise a few
-    // peers of this site announce on one link each, but only while many pushes are lost.
-    let count = if net.directory.has_partial_peers(net.ctx) {
-        PARTIAL_LINKS
-    } else {
-        usize::from(misses.is_lossy() && is_among(LOSSY_ANNOUNCERS, members, &me))
-    };
+    let count = count_random_links(&id, misses, net);
     for to in foreign.partial_shuffle(&mut net.ctx.rng, count).0 {
         queue.add(to.link, salt, short, now + BATCH_DELAY);
     }
+}
+
+/// Returns how many of the next sites get a spare announcement from this peer, and its batching delay.
+fn plan_spares(incoming: &Incoming, net: &Network<'_>) -> (usize, Duration) {
+    let envelope = &incoming.push.envelope;
+    let is_from_other_site = net.directory.is_foreign(&incoming.from, net.ctx);
+    if is_from_other_site && !(incoming.pushed && incoming.push.head) {
+        // The transaction has entered this site without a push to a head, so other sites may have missed
+        // their push too.
+        return (2, BATCH_DELAY);
+    }
+    // One peer of each site sends the spare announcement: the peer that got the transaction from another
+    // site. The origin's site has no such peer, so one of its peers, on average, is drawn by lot.
+    let is_origin_site = !net.directory.is_foreign(&envelope.header().origin, net.ctx);
+    let members = net.ctx.sites.own().map_or(1, |site| site.members);
+    let is_drawn = is_origin_site && is_among(1, members, &envelope.id(), &net.ctx.me);
+    (usize::from(is_from_other_site || is_drawn), SPARE_DELAY)
+}
+
+/// On how many random links to other sites this peer announces. Partial peers leave gaps in the grids of
+/// sites, which only announcements bridge, so every peer announces if there are any. Otherwise a few peers of
+/// this site announce on one link each, but only while many pushes are lost.
+fn count_random_links(id: &TxId, misses: &LossEstimate, net: &Network<'_>) -> usize {
+    if net.directory.has_partial_peers(net.ctx) {
+        return PARTIAL_LINKS;
+    }
+    let members = net.ctx.sites.own().map_or(1, |site| site.members);
+    usize::from(misses.is_lossy() && is_among(LOSSY_ANNOUNCERS, members, id, &net.ctx.me))
+}
+
+/// Draws lots: true for about `chosen` of the `members` peers of a site. The result depends only on the ids
+/// of the transaction and of the peer, so the peers need no coordination.
+fn is_among(chosen: usize, members: usize, id: &TxId, peer: &PeerId) -> bool {
+    grid::rank(id, peer) % (members.max(1) as u64) < chosen as u64
 }
 
 /// Picks the peer of a site that gets a spare announcement, preferably a dialable one. The head of a site
