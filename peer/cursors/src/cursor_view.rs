@@ -55,6 +55,7 @@ impl CursorView {
     /// Whether a transaction that the subscriber's filter selects needs no delivery.
     pub(crate) fn has_acknowledged(&self, stored: &StoredTransaction, store: &dyn StoreView) -> bool {
         let header = stored.envelope.header();
+        // A repeat was acknowledged, lost by the disk, and received again at a new position.
         let is_repeat = |track| store.is_repeat_for(&self.name, track, stored.position);
         self.replica.has_acknowledged(self.track, header)
             || is_repeat(self.track)
@@ -64,7 +65,8 @@ impl CursorView {
             })
     }
 
-    /// The highest sequence number of `series` that the track has passed below the number in `header`.
+    /// The highest sequence number of `series` that the track has passed below the number in `header`. The
+    /// reader waits for no number up to it.
     pub(crate) fn last_before(&self, header: &Header, series: Series) -> Option<u64> {
         let numbers = self.replica.numbers_from_start(self.track);
         let sets = numbers.flat_map(|numbers| [&numbers.acknowledged, &numbers.missed]);
@@ -76,7 +78,8 @@ impl CursorView {
         self.replica.has_passed(self.track, stream, numbers)
     }
 
-    /// Splits a run into parts that each earlier track has passed either wholly or not at all.
+    /// Splits a run into parts that each earlier track has passed either wholly or not at all, as
+    /// [`Self::has_missed`] needs them.
     pub(crate) fn split(&self, run: Run) -> Vec<Run> {
         let (first, last) = run;
         let unpassed = self.earlier.iter().flat_map(|earlier| earlier.state.lacks(run));
@@ -102,9 +105,10 @@ impl CursorView {
             .collect();
         let owed = selection.without(&passed);
         let is_all_owed = owed.matches_all() && passed.is_empty();
-        !owed.labels.is_empty()
-            && (is_all_owed || store.may_have_removed(run.0, &owed, &passed))
-            && !is_settled(store, replica, self.track, &owed, run)
+        // A subscriber that is owed everything misses whatever was removed, so the store need not be asked.
+        let may_have_lost_owed = || is_all_owed || store.may_have_removed(run.0, &owed, &passed);
+        let was_delivered_elsewhere = || is_settled(store, replica, self.track, &owed, run);
+        !owed.labels.is_empty() && may_have_lost_owed() && !was_delivered_elsewhere()
     }
 
     /// Narrows the filter for a read after `position`, by leaving out the open registers that earlier tracks
@@ -112,7 +116,8 @@ impl CursorView {
     /// the caller reads with the whole filter.
     ///
     /// A register with its own series of sequence numbers is never left out, because its numbers would seem
-    /// to be missing.
+    /// to be missing. Every private register has its own, a pattern may match one, and at a partial peer
+    /// every register has one.
     pub(crate) fn narrow(
         &self,
         selection: &Selection,

@@ -234,8 +234,8 @@ impl Tiles {
                 from = range.upper;
             }
             let is_in_answer = from > self.lower(index);
-            // Of a partial answer, only the tiles before the first difference are known to be equal, because
-            // that difference always fits.
+            // A partial answer omits the differences that did not fit into its frame. The first one always
+            // fits, so only the tiles before it are known to be equal.
             let may_be_left_out = is_partial && answer.first().is_none_or(|first| first.lower < tile.upper);
             if is_in_answer {
                 // The answer may end within the tile. The rest is then asked again.
@@ -255,7 +255,8 @@ impl Tiles {
     /// floor. In a private register, the remote peer has only erased transactions there, while this peer may
     /// have others, so `missing_remotely` is no longer complete.
     fn skip_gap(&mut self, upper: SyncBound) -> Tile {
-        self.missing_remotely.take_if(|_| upper.register != SyncBound::MIN.register);
+        let is_private = upper.register != SyncBound::MIN.register;
+        self.missing_remotely.take_if(|_| is_private);
         Tile::new(upper, TileState::Compared)
     }
 
