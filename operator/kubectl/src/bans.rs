@@ -22,7 +22,6 @@ use sorcha_proto::v1::{BanRequest, UnbanRequest};
 use super::cluster::{Cluster, Network};
 use super::{MANAGER, PROGRAM};
 
-/// `ban`.
 #[derive(Debug, Clone, Args)]
 pub(super) struct BanArgs {
     /// Peer, IP address or CIDR range to ban. For a peer, give its pod name, the end of that name (such as
@@ -43,7 +42,6 @@ pub(super) struct BanArgs {
     confirm: ConfirmArgs,
 }
 
-/// `unban`.
 #[derive(Debug, Clone, Args)]
 pub(super) struct UnbanArgs {
     /// Peer, IP address or CIDR range, in the same format as for `ban`

@@ -10,8 +10,8 @@ use sorcha_cli::{Console, Failure};
 use sorcha_client::bundle::{self, Archive, BundleArgs};
 use sorcha_operator_plan::names;
 
+use super::PROGRAM;
 use super::cluster::{Cluster, Network, status_of};
-use super::{PROGRAM, forward::PeerConnection};
 
 pub(super) async fn bundle(
     cluster: &Cluster,
@@ -19,7 +19,7 @@ pub(super) async fn bundle(
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     let network = cluster.network().await?;
-    let peers: Vec<(String, PeerConnection)> = cluster.all_peers().await?;
+    let peers = cluster.all_peers().await?;
     let mut archive = Archive::create(args)?;
     archive.add("about.txt", &bundle::about(PROGRAM, env!("CARGO_PKG_VERSION")))?;
     let version = cluster.call("asking for the version", cluster.client.apiserver_version()).await?;

@@ -19,7 +19,6 @@ const PEER_WARNS_MS: u64 = 9 * 24 * 3600 * 1000;
 /// The same threshold for a root, which the operator replaces when a third of its ten years is left.
 const ROOT_WARNS_MS: u64 = 3 * 365 * 24 * 3600 * 1000;
 
-/// `rotate`.
 #[derive(Debug, Clone, Args)]
 pub(super) struct RotateArgs {
     /// Skip a peer or partner that is blocking the replacement. Give the peer's name or the partner's trust

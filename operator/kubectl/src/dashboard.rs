@@ -14,7 +14,6 @@ use tokio::net::TcpListener;
 use super::cluster::{Cluster, is_ready};
 use super::forward::forward;
 
-/// `dashboard`.
 #[derive(Debug, Clone, Args)]
 pub(super) struct DashboardArgs {
     /// Local port to listen on, or 0 for any free port [default: 7462, or 7452 with --peer]

@@ -15,7 +15,6 @@ use sorcha_pki::enrolment::NetworkRef;
 
 use super::cluster::Cluster;
 
-/// `join-token`.
 #[derive(Debug, Clone, Args)]
 pub(super) struct JoinArgs {
     /// Name of the new peer, such as laptop-1. It must be unique in the network

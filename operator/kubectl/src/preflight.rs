@@ -88,12 +88,12 @@ async fn operator(cluster: &Cluster, checks: &mut Checks) {
     }
     for deployment in found {
         let ready = deployment.status.as_ref().and_then(|status| status.ready_replicas).unwrap_or(0);
-        let place = format!("{}/{}", deployment.namespace().unwrap_or_default(), deployment.name_any());
+        let namespace = deployment.namespace().unwrap_or_default();
+        let place = format!("{namespace}/{}", deployment.name_any());
         if ready > 0 {
             checks.ok("operator", format!("{place} is ready"));
         } else {
-            let way =
-                format!("`kubectl -n {} describe pods` says why", deployment.namespace().unwrap_or_default());
+            let way = format!("`kubectl -n {namespace} describe pods` says why");
             checks.fail("operator", format!("{place} is not ready: {way}"));
         }
     }

@@ -16,7 +16,6 @@ use sorcha_pki::files::{CERTIFICATE_FILE, KEY_FILE};
 
 use super::cluster::Cluster;
 
-/// `register`.
 #[derive(Debug, Subcommand)]
 pub(super) enum RegisterVerb {
     /// The subcommands that change nothing.

@@ -14,7 +14,6 @@ use super::cluster::{self, Cluster, Peer, status_of};
 use super::mute;
 use super::problems::{self, ProblemReader};
 
-/// `status`.
 #[derive(Debug, Args)]
 pub(super) struct StatusArgs {
     /// Name of the network. If you omit it and the namespace has several networks, the command lists them all

@@ -263,8 +263,7 @@ impl Fleet {
     /// The progress event, if a number has changed, and whether the transition is complete.
     pub(super) fn check_progress(&mut self) -> (Option<Event>, Option<Completion>) {
         let Some(transition) = &self.transition else { return (None, None) };
-        let first = transition.first;
-        let since = transition.since;
+        let Transition { first, since, .. } = *transition;
         let size = self.planned.len();
         let present = || self.planned.iter().filter_map(|process| self.members.get(&process.name));
         let running = present().filter(|member| !member.status.state.is_empty()).count();
@@ -340,10 +339,6 @@ impl Fleet {
         unfinished
     }
 
-    pub(super) fn peer_count(&self) -> usize {
-        self.planned.len()
-    }
-
     pub(super) fn planned(&self) -> &[PeerProcess] {
         &self.planned
     }
@@ -400,11 +395,8 @@ impl Fleet {
     }
 
     fn is_linked(&self) -> bool {
-        let linked = |process: &PeerProcess| {
-            let member = self.members.get(&process.name);
-            member.is_some_and(|it| it.removal.is_none() && it.is_linked(self.planned.len()))
-        };
-        self.planned.iter().all(linked)
+        let is_linked = |member: &Member| member.removal.is_none() && member.is_linked(self.planned.len());
+        self.planned.iter().all(|process| self.members.get(&process.name).is_some_and(is_linked))
     }
 
     fn needs_any_restart(&self) -> bool {

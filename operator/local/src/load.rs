@@ -28,10 +28,6 @@ impl LocalManifest {
         &self.network.name
     }
 
-    pub(super) fn peers(&self) -> usize {
-        self.network.peers() as usize
-    }
-
     pub(super) fn shutdown_deadline(&self) -> Duration {
         Duration::from_millis(self.network.shutdown_deadline_ms)
     }

@@ -3,7 +3,7 @@
 //! The kernel releases the lock when the process ends, also when it is killed.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
-use std::io::{Seek as _, Write as _};
+use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
@@ -23,10 +23,7 @@ pub(super) fn acquire(path: &Path, network: &str, manifest: &Path) -> Result<Fil
         Err(TryLockError::Error(error)) => return Err(failed(error)),
     }
     let holder = format!("{}\n{}\n", std::process::id(), manifest.display());
-    file.set_len(0)
-        .and_then(|()| file.rewind())
-        .and_then(|()| file.write_all(holder.as_bytes()))
-        .map_err(failed)?;
+    file.set_len(0).and_then(|()| file.write_all(holder.as_bytes())).map_err(failed)?;
     Ok(file)
 }
 

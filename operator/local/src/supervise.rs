@@ -200,7 +200,7 @@ impl Supervisor {
         self.fleet.set_plan(plan, self.manifest.shutdown_deadline());
         self.fleet.reconcile();
         self.write_endpoints();
-        if self.fleet.peer_count() == 0 {
+        if self.fleet.planned().is_empty() {
             // No peer sends an update that would lead to this event.
             self.report_ready(0.0);
         }
@@ -212,7 +212,7 @@ impl Supervisor {
     fn plan(&mut self, manifest: &LocalManifest, down: Option<&str>) -> Result<ProcessPlan, Failure> {
         loop {
             let own = self.fleet.ports_except(down);
-            let observed = observe(&self.state, manifest.peers(), &own, &self.reservations);
+            let observed = observe(&self.state, manifest.network.peers() as usize, &own, &self.reservations);
             let plan = manifest.plan(&observed).map_err(|why| invalid(&self.options.manifest, &why))?;
             if let Some(contradiction) = check_processes(&plan, &manifest.network, &observed).first() {
                 return Err(Failure::Failed(format!(
@@ -272,7 +272,7 @@ impl Supervisor {
             Err(failure) => self.reporter.report(&Event::ManifestRejected { message: failure.to_string() }),
             // A change is reported as `Changing`.
             Ok(false) if was_rejected => {
-                self.reporter.report(&Event::ManifestAccepted { peers: self.fleet.peer_count() });
+                self.reporter.report(&Event::ManifestAccepted { peers: self.fleet.planned().len() });
             }
             Ok(_) => {}
         }
@@ -286,7 +286,7 @@ impl Supervisor {
         self.prepare(manifest, &plan)?;
         self.manifest = manifest.clone();
         self.enrolment.update(self.manifest.network.clone());
-        let from = self.fleet.peer_count();
+        let from = self.fleet.planned().len();
         let to = plan.peers.len();
         // Removed peers are marked on disk first: if this process dies, the next run still lets them hand
         // over their transactions.
@@ -398,7 +398,7 @@ impl Supervisor {
         match completion {
             Some(Completion { is_first: true, seconds }) => self.report_ready(seconds),
             Some(Completion { is_first: false, seconds }) => {
-                self.reporter.report(&Event::Settled { peers: self.fleet.peer_count(), seconds });
+                self.reporter.report(&Event::Settled { peers: self.fleet.planned().len(), seconds });
             }
             None => {}
         }

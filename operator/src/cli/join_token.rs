@@ -55,7 +55,6 @@ pub(super) struct JoinTokenArgs {
     cluster: super::cluster::ClusterArgs,
 }
 
-/// Form of the output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum Form {
     /// Only the token, with instructions on standard error.
@@ -70,7 +69,6 @@ To use the token, run this on the new peer's machine:
   sorcha-peer enrol --server HOST:7460 --token-file FILE
 To withdraw all unused tokens of a network: kubectl delete secrets -n NS -l sorcha.org/join=NETWORK";
 
-/// Runs the verb.
 pub(super) fn run(args: &JoinTokenArgs) -> Result<(), Failure> {
     let now = Timestamp::now();
     let until = expiry(args.valid_for, now);

@@ -5,7 +5,6 @@ use sorcha_operator_local::Options;
 
 use super::Failure;
 
-/// Runs the verb.
 pub(super) fn run(options: Options) -> Result<(), Failure> {
     sorcha_cli::limits::raise_open_files();
     if options.manifest.as_os_str() == "-" {

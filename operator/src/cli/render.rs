@@ -28,7 +28,6 @@ pub(super) struct RenderArgs {
     pub output: Form,
 }
 
-/// Form of the output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(super) enum Form {
     /// YAML documents separated by `---`.

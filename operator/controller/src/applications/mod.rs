@@ -104,11 +104,9 @@ impl Applications {
         let token_secrets = applications.iter().filter_map(|it| it.token_secret.as_deref()).collect();
         cache.tokens.watch(&token_secrets, &self.client, &self.queue, &key);
         let (tokens, next_tokens) = cache.tokens.read(&self.secrets, &scope.namespace).await?;
+        let root = cache.root.as_ref();
         Ok(ObservedApplications {
-            root: cache
-                .root
-                .as_ref()
-                .map_or(ApplicationRootSecret::Absent, |it| it.observed(Timestamp::now())),
+            root: root.map_or(ApplicationRootSecret::Absent, |root| root.observed(Timestamp::now())),
             directories,
             tokens,
             next_tokens,

@@ -71,11 +71,8 @@ impl Backups {
         }
         let scope = CaScope::of(&observed.namespace, network);
         let watched = executor.cache.object(executor.key, Kind::Secret, &names::backup_secret(&network.name));
-        if cache
-            .certificate
-            .as_ref()
-            .is_none_or(|it| watched.is_none_or(|seen| *seen.resource_version != *it.version))
-        {
+        let cached = cache.certificate.as_ref();
+        if cached.zip(watched).is_none_or(|(cached, seen)| *seen.resource_version != *cached.version) {
             // `execute` meets the same errors, and reports them.
             if let Ok(read) = certificate::read(&self.secrets, &scope).await {
                 cache.certificate = read;
@@ -174,15 +171,9 @@ impl Backups {
             && cache.refreshed_roots.replace(digest.clone()).as_ref() != Some(digest)
         {
             let change = json!({"metadata": {"annotations": {ANNOTATION_ROOTS: digest}}});
+            let consequence = "the backup's roots may take a minute to reach the peers";
             for pod in pods {
-                if !try_patch_pod(
-                    executor,
-                    pod,
-                    &change,
-                    "the backup's roots may take a minute to reach the peers",
-                )
-                .await
-                {
+                if !try_patch_pod(executor, pod, &change, consequence).await {
                     break;
                 }
             }

@@ -116,7 +116,9 @@ impl RootRequests {
             tokio::time::sleep(POLL_INTERVAL).await;
         };
         if pending.asked.elapsed() >= REPLACED_AFTER && over().is_some() {
-            self.delete(scope, &pending.name).await?;
+            let api = self.api(&scope.namespace);
+            let what = format!("delete CertificateRequest {}", pending.name);
+            ask(what, REQUEST_DEADLINE, api.delete(&pending.name, &DeleteParams::default())).await?;
         }
         let why = format!("CertificateRequest {} to {} {}: {why}", pending.name, issuer.kind, issuer.name);
         Err(CaError::Awaited { why })
@@ -174,13 +176,6 @@ impl RootRequests {
         let what = format!("get CertificateRequest {name}");
         let found = ask(what, REQUEST_DEADLINE, api.get_opt(name)).await?;
         Ok(found.map_or(Answer::Gone, |it| answer(&it.data["status"])))
-    }
-
-    async fn delete(&self, scope: &CaScope, name: &str) -> Result<(), CaError> {
-        let api = self.api(&scope.namespace);
-        let what = format!("delete CertificateRequest {name}");
-        ask(what, REQUEST_DEADLINE, api.delete(name, &DeleteParams::default())).await?;
-        Ok(())
     }
 }
 

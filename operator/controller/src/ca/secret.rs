@@ -64,10 +64,9 @@ fn manager_of(metadata: &ObjectMeta) -> Option<&String> {
 
 /// Whether it belongs to this network, by its label or its owner.
 fn is_of(stored: &StoredSecret, scope: &CaScope) -> bool {
-    let labelled = || stored.metadata.labels.as_ref()?.get(LABEL_NETWORK);
-    let owners = stored.metadata.owner_references.iter().flatten();
-    labelled().is_some_and(|of| *of == scope.network)
-        || owners.into_iter().any(|owner| Some(&owner.uid) == scope.uid.as_ref())
+    let network = stored.metadata.labels.as_ref().and_then(|labels| labels.get(LABEL_NETWORK));
+    let mut owners = stored.metadata.owner_references.iter().flatten();
+    network == Some(&scope.network) || owners.any(|owner| Some(&owner.uid) == scope.uid.as_ref())
 }
 
 /// Whether it has these labels and the network as its owner.

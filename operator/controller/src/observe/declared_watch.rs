@@ -88,11 +88,8 @@ impl DeclaredWatch {
     /// A namespace without a grant cannot make the operator reconcile a network.
     fn queue_network(&self, declared: &DeclaredApplication) {
         let key = network_of(declared);
-        if self
-            .cache
-            .manifest(&key)
-            .is_some_and(|manifest| has_grant(&manifest.object.spec, &declared.namespace))
-        {
+        let manifest = self.cache.manifest(&key);
+        if manifest.is_some_and(|manifest| has_grant(&manifest.object.spec, &declared.namespace)) {
             self.networks.add(key);
         }
     }

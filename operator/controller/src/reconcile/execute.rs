@@ -275,10 +275,8 @@ impl LiveCluster<'_, '_> {
         observed: &mut ObservedNetwork,
     ) -> Result<SecretsReply, ReconcileError> {
         let applications = &self.reconcile.context.applications;
-        match applications
-            .ensure(&mut self.reconcile.state.applications, self.scope, &plan.applications)
-            .await
-        {
+        let cache = &mut self.reconcile.state.applications;
+        match applications.ensure(cache, self.scope, &plan.applications).await {
             Ok(0) => Ok(SecretsReply::Unchanged),
             Ok(writes) => {
                 self.reconcile.writes += writes;

@@ -14,7 +14,6 @@ use sorcha_operator_plan::applications::pool_of;
 
 use super::cluster::Cluster;
 
-/// `application`.
 #[derive(Debug, Clone, Subcommand)]
 pub(super) enum ApplicationVerb {
     /// List the network's applications with their identities and permissions

@@ -17,7 +17,6 @@ use super::show::read_roots;
 use crate::cluster::Cluster;
 use crate::{MANAGER, PROGRAM};
 
-/// `application root`.
 #[derive(Debug, Clone, Subcommand)]
 pub(crate) enum RootVerb {
     /// Start replacing the root certificate that applications use to verify the peers (step 1 of 2). The

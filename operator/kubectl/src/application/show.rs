@@ -25,7 +25,6 @@ const TOKEN_SECONDS: u32 = 3600;
 /// ServiceAccounts that a warning names.
 const ACCOUNTS_NAMED_MAX: usize = 10;
 
-/// `application show`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ShowArgs {
     /// Name of the application in spec.applications

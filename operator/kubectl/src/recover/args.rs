@@ -6,7 +6,6 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use sorcha_cli::text::duration;
 
-/// `recover`.
 #[derive(Debug, Args)]
 pub(crate) struct RecoverArgs {
     /// File with the network's manifest or with exported Secrets, or - for standard input. Repeat the flag
@@ -44,7 +43,6 @@ pub(crate) struct RecoverArgs {
     pub(super) yes: bool,
 }
 
-/// `--use-volumes`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum VolumeChoice {
     /// The volumes from before the loss. The new volumes are kept, but the network no longer has their

@@ -127,11 +127,8 @@ impl RecoveryPlanner<'_> {
         let replaced =
             rebindings.iter().filter_map(|rebinding| volume_of(rebinding.replaced_claim.as_ref()?));
         let touched: Vec<&str> = replaced.chain(chosen.iter().map(String::as_str)).collect();
-        let unprotected = self
-            .volumes
-            .volumes
-            .iter()
-            .filter(|volume| volume["spec"]["persistentVolumeReclaimPolicy"] != "Retain");
+        let is_unprotected = |volume: &&Value| volume["spec"]["persistentVolumeReclaimPolicy"] != "Retain";
+        let unprotected = self.volumes.volumes.iter().filter(is_unprotected);
         let unprotected: Vec<String> =
             unprotected.map(name_of).filter(|name| touched.contains(name)).map(str::to_owned).collect();
         if !unprotected.is_empty() {

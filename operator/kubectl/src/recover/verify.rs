@@ -180,11 +180,8 @@ impl<'a> Verification<'a> {
         PeerSnapshot { status, quarantine, .. }: &PeerSnapshot,
     ) -> Option<String> {
         let name = &status.name;
-
-        if let Some(entry) = quarantine
-            .iter()
-            .find(|entry| network.is_own_unrevoked_peer(&entry.origin) && !self.args.drop_old_roots)
-        {
+        let of_own_peer = quarantine.iter().find(|entry| network.is_own_unrevoked_peer(&entry.origin));
+        if let Some(entry) = of_own_peer.filter(|_| !self.args.drop_old_roots) {
             Some(format!("{name} has transactions in quarantine: {}", entry.reason))
         } else if network.peers() > 1 && status.peers_linked == 0 {
             Some(format!("{name} has no link to another peer"))

@@ -18,7 +18,6 @@ use self::risks::ReplacementRisks;
 use self::volume::VolumeReplacement;
 use crate::cluster::{Cluster, Peer, pick, status_of};
 
-/// `replace`.
 #[derive(Debug, Args)]
 pub(crate) struct ReplaceArgs {
     /// The peer to replace. Give its pod name or the end of that name, such as peers-1

@@ -84,11 +84,8 @@ impl<'a> VolumeReplacement<'a> {
         let telling = [("Degraded", "True"), ("Ready", "False")]
             .into_iter()
             .find_map(|(kind, value)| status.condition(kind).filter(|condition| condition.status == value));
-        Ok(Some(
-            telling
-                .map_or("the operator has not confirmed the copy", |condition| &condition.message)
-                .to_owned(),
-        ))
+        let obstacle = telling.map_or("the operator has not confirmed the copy", |cause| &cause.message);
+        Ok(Some(obstacle.to_owned()))
     }
 
     /// A node that is gone never confirms the end of a pod, so such a pod is deleted by force.

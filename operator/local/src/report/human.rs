@@ -103,11 +103,8 @@ fn describe(event: &Event, width: Option<usize>) -> String {
             let parts = [("starting", added), ("leaving", removed), ("restarting in turn", restarted)];
             let parts = parts.into_iter().filter(|(_, names)| !names.is_empty());
             let parts = parts.map(|(word, names)| format!("{word}: {}", some(names)));
-            let all: Vec<String> = [format!("the manifest changed: {} -> {to}", count(*from))]
-                .into_iter()
-                .chain(parts)
-                .collect();
-            all.join("; ") + "\n"
+            let heading = format!("the manifest changed: {} -> {to}", count(*from));
+            std::iter::once(heading).chain(parts).collect::<Vec<_>>().join("; ") + "\n"
         }
         Event::HandingOver { peer, remaining, reason } => {
             let reason = if reason.is_empty() { "the transfer is in progress" } else { reason };

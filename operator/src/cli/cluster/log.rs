@@ -5,7 +5,6 @@ use tracing_subscriber::EnvFilter;
 
 use super::Failure;
 
-/// Form of a log line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(in crate::cli) enum LogFormat {
     /// For people.

@@ -14,7 +14,6 @@ pub(in crate::cli) struct MetricsArgs {
     output: Form,
 }
 
-/// Form of the output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum Form {
     /// A table with one metric per line.
@@ -23,7 +22,6 @@ enum Form {
     Json,
 }
 
-/// Prints the list.
 pub(super) fn run(args: &MetricsArgs) -> Result<(), Failure> {
     let list = sorcha_operator_controller::metrics::Metrics::default().list();
     match args.output {

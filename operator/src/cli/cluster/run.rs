@@ -37,7 +37,6 @@ within 20 s. A second signal makes it exit immediately with code 130.
 If the API server is unreachable, or the CRD or a permission is missing, the operator keeps running and retries. It \
 reports the problem in its log and at /readyz.";
 
-/// Runs the verb.
 pub(super) fn run(args: &RunArgs) -> Result<(), Failure> {
     sorcha_cli::limits::raise_open_files();
     log::init(&args.log_level, args.log_format)?;

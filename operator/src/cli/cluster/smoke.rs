@@ -59,7 +59,6 @@ const NOTES: &str = "\
 In the test namespace, you need permission to create, get and delete SorchaPeerNetworks, to list pods, and to create and \
 get pods/portforward. `helm test` runs this command in a pod that has exactly these permissions.";
 
-/// Runs the verb.
 pub(super) fn run(args: &SmokeArgs) -> Result<(), Failure> {
     block_on(async {
         let (client, _) = args.cluster.connect().await?;
