@@ -69,7 +69,7 @@ impl BodyBudget {
             let message = format!(
                 "the request has more than {BATCH_BYTES_MAX} bytes: split it, and send large bodies to /v1/transactions"
             );
-            return Err(ApiError { field: Some("body"), ..ApiError::new(ErrorKind::TooLarge, message) });
+            return Err(ApiError::new(ErrorKind::TooLarge, message).with_field("body"));
         }
         if !self.is_for_batch && total > max {
             return Err(SubmitRefused::BodyTooLarge { bytes: total, max }.into());

@@ -126,14 +126,19 @@ impl ApiError {
         }
     }
 
+    /// Names the field, header or parameter at fault.
+    pub(crate) fn with_field(self, field: &'static str) -> Self {
+        Self { field: Some(field), ..self }
+    }
+
     /// A field's value is wrong.
     pub(crate) fn invalid(field: &'static str, message: impl Into<String>) -> Self {
-        Self { field: Some(field), ..Self::new(ErrorKind::InvalidInput, message) }
+        Self::new(ErrorKind::InvalidInput, message).with_field(field)
     }
 
     /// A header shows that the request comes from a place that may not use the API.
     pub(crate) fn forbidden(header: &'static str, message: impl Into<String>) -> Self {
-        Self { field: Some(header), ..Self::new(ErrorKind::Forbidden, message) }
+        Self::new(ErrorKind::Forbidden, message).with_field(header)
     }
 
     /// The peer is stopping.
@@ -206,9 +211,7 @@ impl From<SubmitRefused> for ApiError {
     fn from(refused: SubmitRefused) -> Self {
         let message = refused.to_string();
         match refused {
-            SubmitRefused::BodyTooLarge { .. } => {
-                Self { field: Some("body"), ..Self::new(ErrorKind::TooLarge, message) }
-            }
+            SubmitRefused::BodyTooLarge { .. } => Self::new(ErrorKind::TooLarge, message).with_field("body"),
             SubmitRefused::BadRegister { .. } => Self::invalid("register", message),
             SubmitRefused::BadKey { .. } => Self::invalid("idempotencyKey", message),
             SubmitRefused::Busy { retry_after, .. } => {
@@ -218,11 +221,9 @@ impl From<SubmitRefused> for ApiError {
             | SubmitRefused::NotPrivate { .. }
             | SubmitRefused::Ambiguous { .. }
             | SubmitRefused::NotListed { .. }
-            | SubmitRefused::NotHeld { .. } => {
-                Self { field: Some("register"), ..Self::new(ErrorKind::Conflict, message) }
-            }
+            | SubmitRefused::NotHeld { .. } => Self::new(ErrorKind::Conflict, message).with_field("register"),
             SubmitRefused::NotAWriter { .. } | SubmitRefused::Withdrawn(_) => {
-                Self { field: Some("register"), ..Self::new(ErrorKind::Denied, message) }
+                Self::new(ErrorKind::Denied, message).with_field("register")
             }
             SubmitRefused::TooFewHolders { .. } => Self::invalid("ack", message),
             SubmitRefused::Store(fault) => fault.into(),

@@ -264,7 +264,7 @@ pub(crate) fn refuse_anonymous() -> ApiError {
     let message = "the request needs a valid token. On the peer's machine, use sudo or join the group sorcha. Otherwise name a token's \
                    file in SORCHA_TOKEN_FILE, send `Authorization: Bearer TOKEN`, or give a browser the token as the password. The \
                    administrator's token is admin.token in the peer's state directory, unless listen.tokenFile names another file";
-    ApiError { field: Some("Authorization"), ..ApiError::new(ErrorKind::Unauthenticated, message) }
+    ApiError::new(ErrorKind::Unauthenticated, message).with_field("Authorization")
 }
 
 #[cfg(test)]

@@ -81,7 +81,7 @@ impl From<TokenRefusal> for ApiError {
         match refusal {
             TokenRefusal::UnknownAccount(_) => Self::new(ErrorKind::Denied, message),
             TokenRefusal::NotConfigured => Self::new(ErrorKind::Unavailable, message),
-            _ => Self { field: Some("Authorization"), ..Self::new(ErrorKind::Unauthenticated, message) },
+            _ => Self::new(ErrorKind::Unauthenticated, message).with_field("Authorization"),
         }
     }
 }

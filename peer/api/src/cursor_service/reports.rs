@@ -44,9 +44,7 @@ pub(crate) fn to_api_error(node: &NodeHandle, error: CursorError) -> ApiError {
         E::NotDelivered { .. } => ApiError::invalid("position", message),
         E::PositionAsStart => ApiError::invalid("from", message),
         E::TooManyUnacknowledged | E::TooManyInUse(_) => ApiError::new(ErrorKind::Busy, message),
-        E::OtherFilter(_) => {
-            ApiError { field: Some("cursor"), ..ApiError::new(ErrorKind::Conflict, message) }
-        }
+        E::OtherFilter(_) => ApiError::new(ErrorKind::Conflict, message).with_field("cursor"),
         E::TooManyApplicationCursors { .. } | E::TooManyCursors { .. } => {
             ApiError::new(ErrorKind::Conflict, message)
         }

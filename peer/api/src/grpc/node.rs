@@ -50,10 +50,8 @@ fn parse_ids(request: &Request<v1::OutboxIds>) -> Result<Vec<TxId>, ApiError> {
 fn parse_parked(request: &Request<v1::ParkedIds>) -> Result<(&str, Vec<IdPrefix>), ApiError> {
     let v1::ParkedIds { cursor, ids } = request.get_ref();
     if ids.len() > PARKED_MAX {
-        return Err(ApiError::invalid(
-            "ids",
-            format!("{} ids are too many: name at most {PARKED_MAX}", ids.len()),
-        ));
+        let message = format!("{} ids are too many: name at most {PARKED_MAX}", ids.len());
+        return Err(ApiError::invalid("ids", message));
     }
     Ok((cursor, ids.iter().map(|id| IdPrefix::from_bytes(id)).collect::<Result<_, _>>()?))
 }
@@ -284,7 +282,7 @@ impl Node for NodeService {
     async fn list_outbox(&self, request: Request<v1::ListOutboxRequest>) -> GrpcResult<v1::Outbox> {
         let v1::ListOutboxRequest { limit, all_ids } = request.into_inner();
         if all_ids {
-            return Ok(Response::new(outbox::list_ids(&self.api.node).await?));
+            return Ok(Response::new(outbox::list_ids(&self.api.node, outbox::LISTED_IDS_MAX).await?));
         }
         Ok(Response::new(outbox::list(&self.api.node, limit.into()).await?))
     }

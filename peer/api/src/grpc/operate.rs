@@ -46,7 +46,6 @@ const OWNERS_MAX: usize = 16;
 const SEARCHED_MAX: usize = 1_024;
 /// Peers of other trust domains in a report (`operate.proto`).
 const FOREIGN_PEERS_MAX: usize = 10_000;
-/// Body of test transactions.
 const TEST_BODY: &[u8] = b"A test of the network: how soon do all peers have this?";
 /// Enough for the longest list of leaving peers in a drain, with URIs of usual length.
 const REQUEST_BYTES_MAX: usize = 4 * 1024 * 1024;

@@ -44,10 +44,8 @@ fn read_window(metadata: &MetadataMap) -> Result<usize, ApiError> {
     let text = String::from_utf8_lossy(value.as_bytes());
     text.trim().parse().ok().filter(|window| (1..=WINDOW_MAX).contains(window)).ok_or_else(|| {
         let shown = excerpt(&text);
-        ApiError::invalid(
-            WINDOW,
-            format!("{WINDOW} '{shown}' is not valid: write a number from 1 to {WINDOW_MAX}"),
-        )
+        let message = format!("{WINDOW} '{shown}' is not valid: write a number from 1 to {WINDOW_MAX}");
+        ApiError::invalid(WINDOW, message)
     })
 }
 

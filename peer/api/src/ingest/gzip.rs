@@ -23,10 +23,7 @@ pub(crate) fn is_compressed(headers: &HeaderMap) -> Result<bool, ApiError> {
         "gzip" | "x-gzip" => Ok(true),
         other => {
             let message = format!("the encoding '{}' is not supported: use gzip, or none", excerpt(other));
-            Err(ApiError {
-                field: Some("Content-Encoding"),
-                ..ApiError::new(ErrorKind::Unsupported, message)
-            })
+            Err(ApiError::new(ErrorKind::Unsupported, message).with_field("Content-Encoding"))
         }
     }
 }

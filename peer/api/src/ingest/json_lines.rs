@@ -19,7 +19,7 @@ pub(super) fn split(
     for (index, (number, line)) in number_lines(text.clone()).enumerate() {
         if index == MESSAGES_MAX {
             let message = format!("the request has more than {MESSAGES_MAX} lines: send smaller batches");
-            return Err(ApiError { field: Some("body"), ..ApiError::new(ErrorKind::TooLarge, message) });
+            return Err(ApiError::new(ErrorKind::TooLarge, message).with_field("body"));
         }
         if let Err(error) = serde_json::from_slice::<IgnoredAny>(&line) {
             let column = error.column();

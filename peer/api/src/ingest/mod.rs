@@ -53,10 +53,7 @@ impl BodyFormat {
                     "the event format '{}' is not supported: send application/cloudevents+json, or use binary mode",
                     sorcha_text::excerpt(other)
                 );
-                Err(ApiError {
-                    field: Some("Content-Type"),
-                    ..ApiError::new(ErrorKind::Unsupported, message)
-                })
+                Err(ApiError::new(ErrorKind::Unsupported, message).with_field("Content-Type"))
             }
             _ if headers.contains_key("ce-specversion") || headers.contains_key("ce-id") => {
                 Ok(Self::BinaryEvent)

@@ -18,10 +18,8 @@ pub(crate) async fn list(
 ) -> Result<v1::AdminEvents, ApiError> {
     let v1::ListAdminEventsRequest { recent, kinds } = request;
     if kinds.len() > KINDS_MAX {
-        return Err(ApiError::invalid(
-            "kinds",
-            format!("{} kinds are too many: name at most {KINDS_MAX}", kinds.len()),
-        ));
+        let message = format!("{} kinds are too many: name at most {KINDS_MAX}", kinds.len());
+        return Err(ApiError::invalid("kinds", message));
     }
     let log = node.admin_log().clone();
     let (mut entries, warning) =

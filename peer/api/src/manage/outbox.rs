@@ -16,7 +16,7 @@ use crate::view;
 /// Entries listed at most.
 pub(crate) const LISTED_MAX: u64 = 1_000;
 /// Entries in a list of ids: 9 MB. The store writes nothing while it makes the list.
-const LISTED_IDS_MAX: usize = 250_000;
+pub(crate) const LISTED_IDS_MAX: usize = 250_000;
 /// Ids in one request.
 pub(crate) const IDS_MAX: usize = IDS_PER_FRAME_MAX;
 /// Default number of listed entries.
@@ -36,9 +36,9 @@ pub(crate) async fn list(node: &NodeHandle, limit: u64) -> Result<v1::Outbox, Ap
 
 /// The ids of the oldest entries, including those that wait in the store because the core tracks only a part
 /// of the outbox.
-pub(crate) async fn list_ids(node: &NodeHandle) -> Result<v1::Outbox, ApiError> {
+pub(crate) async fn list_ids(node: &NodeHandle, limit: usize) -> Result<v1::Outbox, ApiError> {
     let (reply, listed) = oneshot::channel();
-    node.store().list_outbox(LISTED_IDS_MAX, Box::new(move |list| drop(reply.send(list))));
+    node.store().list_outbox(limit, Box::new(move |list| drop(reply.send(list))));
     let list = listed.await.map_err(|_| ApiError::draining())??;
     let entries = list.oldest.iter().map(|item| v1::OutboxEntry {
         id: item.key.id.as_bytes().to_vec().into(),
@@ -73,9 +73,7 @@ pub(crate) async fn discard(context: &RequestContext, ids: Vec<TxId>) -> Result<
             .await;
     }
     // The store answers in order, so the removal is durable when this list comes.
-    let (reply, listed) = oneshot::channel();
-    node.store().list_outbox(0, Box::new(move |list| drop(reply.send(list))));
-    listed.await.map_err(|_| ApiError::draining())??;
+    list_ids(node, 0).await?;
     list(node, LISTED_DEFAULT).await
 }
 

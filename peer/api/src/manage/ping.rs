@@ -33,10 +33,9 @@ pub(crate) async fn ping(node: &NodeHandle, who: &str, wait_ms: u64) -> Result<v
     let v1::PeerInfo { uri, linked, transport, address, .. } = view::peer(node, &peer);
     let (rtt_us, reason) = if linked {
         match tokio::time::timeout(Duration::from_millis(wait_ms), node.network().ping(id)).await {
-            Ok(rtt) => match rtt? {
-                Some(rtt) => ((rtt.as_micros() as u64).max(1), String::new()),
-                None => (0, "the link ended before the answer came".to_owned()),
-            },
+            Ok(Ok(Some(rtt))) => ((rtt.as_micros() as u64).max(1), String::new()),
+            Ok(Ok(None)) => (0, "the link ended before the answer came".to_owned()),
+            Ok(Err(stopped)) => return Err(stopped.into()),
             Err(_) => (0, format!("there is a link, but no answer came within {wait_ms} ms")),
         }
     } else {

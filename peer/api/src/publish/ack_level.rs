@@ -58,10 +58,8 @@ impl AckLevel {
                     "set `zone` at every peer; in Kubernetes the pod needs the label topology.kubernetes.io/zone",
                 ),
             };
-            return Err(ApiError::invalid(
-                "ack",
-                format!("ack={name} cannot be met, because this peer has no {name}: {advice}"),
-            ));
+            let message = format!("ack={name} cannot be met, because this peer has no {name}: {advice}");
+            return Err(ApiError::invalid("ack", message));
         }
         Ok(Self { holders: 1, outside: Some(domain), wait: parse_wait(wait_ms)? })
     }

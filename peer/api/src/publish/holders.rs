@@ -77,7 +77,7 @@ async fn read_headers(context: &RequestContext, ids: Vec<TxId>) -> Result<Vec<(T
     });
     let checked = reading.await?.into_iter().map(|(id, header)| match header {
         Some(header) if context.access.may_write(&header.register) => Ok((id, header)),
-        _ => Err(ApiError { field: Some("ids"), ..transaction_not_found(&id) }),
+        _ => Err(transaction_not_found(&id).with_field("ids")),
     });
     checked.collect()
 }

@@ -198,7 +198,7 @@ impl Objection {
                 advise_creation(label)
             ),
         };
-        ApiError { field: Some("register"), ..ApiError::new(ErrorKind::Conflict, message) }
+        ApiError::new(ErrorKind::Conflict, message).with_field("register")
     }
 }
 

@@ -240,5 +240,5 @@ fn refuse_open_duplicate(id: TxId) -> ApiError {
     let message = format!(
         "the idempotency key belongs to transaction {id}, which is open to every peer: use another key for a private one"
     );
-    ApiError { field: Some("idempotencyKey"), ..ApiError::new(ErrorKind::Conflict, message) }
+    ApiError::new(ErrorKind::Conflict, message).with_field("idempotencyKey")
 }

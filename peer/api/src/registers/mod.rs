@@ -47,8 +47,7 @@ pub(crate) async fn list(
     let mut names = context.node.registers().names().await?;
     names.retain(|name| {
         let is_named = name.split_once('/').is_some_and(|(_, short)| short.eq_ignore_ascii_case(short_name));
-        (short_name.is_empty() || is_named)
-            && (context.access.may_read(name) || context.access.may_write(name))
+        (short_name.is_empty() || is_named) && context.access.may_know(name)
     });
     names.truncate(limit);
     let mut registers = Vec::new();
@@ -148,10 +147,8 @@ fn parse_removal(request: v1::RemoveFromRegisterRequest) -> Result<(String, Regi
     check_peers(&peers)?;
     let word = if role.is_empty() { Role::Member.as_str() } else { role.as_str() };
     let role = Role::ALL.into_iter().find(|role| role.as_str() == word).ok_or_else(|| {
-        ApiError::invalid(
-            "role",
-            format!("role '{}' is not known: use member, writer or owner", excerpt(word)),
-        )
+        let message = format!("role '{}' is not known: use member, writer or owner", excerpt(word));
+        ApiError::invalid("role", message)
     })?;
     Ok((name, RegisterChange::Remove { peers, role, force }))
 }
@@ -240,10 +237,8 @@ pub(crate) async fn rejoin(context: &RequestContext, name: &str) -> Result<v1::R
 
 fn check_peers(peers: &[String]) -> Result<(), ApiError> {
     if peers.is_empty() {
-        return Err(ApiError::invalid(
-            "peers",
-            "no peer is named: list at least one name, SPIFFE URI or pattern",
-        ));
+        let message = "no peer is named: list at least one name, SPIFFE URI or pattern";
+        return Err(ApiError::invalid("peers", message));
     }
     Ok(())
 }
@@ -280,12 +275,8 @@ fn describe_request(change: &RegisterChange) -> String {
             format!("added {} as member{writer}{owner}", peers.join(", "))
         }
         RegisterChange::Remove { peers, role, force } => {
-            format!(
-                "removed {} as {}{}",
-                peers.join(", "),
-                role.as_str(),
-                if *force { ", by force" } else { "" }
-            )
+            let force = if *force { ", by force" } else { "" };
+            format!("removed {} as {}{force}", peers.join(", "), role.as_str())
         }
         RegisterChange::SetRetention(age) => {
             format!("set the retention to {}", age.map(format_duration).as_deref().unwrap_or("none"))

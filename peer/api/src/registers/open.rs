@@ -32,7 +32,7 @@ pub(crate) async fn create(context: &RequestContext, name: String) -> Result<(),
     }
     if let Some(obstacle) = find_obstacle(context, &name) {
         let message = format!("'{shown}' {obstacle}: choose another name, or list it in registers.open");
-        return Err(ApiError { field: Some("name"), ..ApiError::new(ErrorKind::Conflict, message) });
+        return Err(ApiError::new(ErrorKind::Conflict, message).with_field("name"));
     }
     let labels = Arc::clone(&registers.settings().own_labels);
     let saved = tokio::task::spawn_blocking(move || labels.create(&name)).await;

@@ -63,10 +63,8 @@ impl<S: Sync, T: DeserializeOwned> FromRequest<S> for JsonBody<T> {
         let reading =
             tokio::time::timeout(PART_TIMEOUT, axum::body::to_bytes(request.into_body(), BODY_BYTES_MAX));
         let bytes = reading.await.map_err(|_| part_timed_out())?.map_err(|_| {
-            ApiError::invalid(
-                "body",
-                format!("the body ended early, or has more than {BODY_BYTES_MAX} bytes"),
-            )
+            let message = format!("the body ended early, or has more than {BODY_BYTES_MAX} bytes");
+            ApiError::invalid("body", message)
         })?;
         parse_json(&bytes).map(Self)
     }

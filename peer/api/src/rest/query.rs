@@ -4,6 +4,7 @@ use std::convert::Infallible;
 
 use axum::extract::FromRequestParts;
 use http::request::Parts;
+use percent_encoding::percent_decode_str;
 use sorcha_text::{excerpt, parse_boolean, parse_time};
 
 use crate::error::ApiError;
@@ -116,19 +117,10 @@ impl Query {
 
 /// Percent-decoding of a query's part (`+` is a space).
 fn decode(text: &str) -> Result<String, ApiError> {
-    let wrong = || ApiError::invalid("query", "the query is not percent-encoded UTF-8");
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.bytes();
-    while let Some(byte) = rest.next() {
-        bytes.push(match byte {
-            b'+' => b' ',
-            b'%' => {
-                let digit =
-                    |byte: Option<u8>| byte.and_then(|it| char::from(it).to_digit(16)).ok_or_else(wrong);
-                (digit(rest.next())? * 16 + digit(rest.next())?) as u8
-            }
-            other => other,
-        });
+    // The library would keep a `%` that two hexadecimal digits do not follow.
+    let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    match percent_decode_str(&text.replace('+', " ")).decode_utf8() {
+        Ok(decoded) if text.split('%').skip(1).all(is_escape) => Ok(decoded.into_owned()),
+        _ => Err(ApiError::invalid("query", "the query is not percent-encoded UTF-8")),
     }
-    String::from_utf8(bytes).map_err(|_| wrong())
 }

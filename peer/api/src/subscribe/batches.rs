@@ -66,10 +66,8 @@ pub(crate) async fn take(
 fn read_cursor_name(context: &RequestContext, open: &v1::SubscribeOpen) -> Result<String, ApiError> {
     let name = context.access.stored_cursor(&open.cursor);
     if name.is_empty() {
-        return Err(ApiError::invalid(
-            "cursor",
-            "a cursor name is required for consumers that share the work",
-        ));
+        let message = "a cursor name is required for consumers that share the work";
+        return Err(ApiError::invalid("cursor", message));
     }
     Ok(name)
 }
@@ -249,10 +247,9 @@ fn parse_batch(text: &str, field: &'static str) -> Result<BatchId, ApiError> {
     };
     text.split_once('-').and_then(parse).ok_or_else(|| {
         let shown = excerpt(text);
-        ApiError::invalid(
-            field,
-            format!("'{shown}' is not a batch id: send the `batch` value of an earlier response unchanged"),
-        )
+        let message =
+            format!("'{shown}' is not a batch id: send the `batch` value of an earlier response unchanged");
+        ApiError::invalid(field, message)
     })
 }
 

@@ -118,10 +118,8 @@ pub(crate) async fn move_to(
         Start::Latest => "the latest transaction".to_owned(),
         Start::Time => sorcha_cli::text::time(open.from_unix_ms),
         Start::Unspecified | Start::Position | Start::Last => {
-            return Err(ApiError::invalid(
-                "to",
-                "a cursor can be moved to earliest, latest, or a time such as 2026-01-31T12:00:00Z",
-            ));
+            let message = "a cursor can be moved to earliest, latest, or a time such as 2026-01-31T12:00:00Z";
+            return Err(ApiError::invalid("to", message));
         }
     };
     let stored = check_exists(context, &open.cursor).await?;

@@ -61,28 +61,27 @@ pub(crate) async fn list(context: &RequestContext, cursor: &str) -> Result<v1::P
     let (_, replica) = find(context, cursor).await?;
     let ids: Vec<TxId> = replica.parked.present().map(|(id, _)| *id).collect();
     let stored = read_store(context.node.store(), move |store| store.transactions(&ids, 0)).await?;
-    let describe =
-        |((id, entry), stored): ((&TxId, &ParkedEntry), Option<sorcha_peer_store::StoredTransaction>)| {
-            let register = stored.as_ref().map(|stored| &stored.envelope.header().register);
-            v1::ParkedTransaction {
-                id: id.as_bytes().to_vec().into(),
-                register: register
-                    .filter(|register| context.access.may_know(register))
-                    .cloned()
-                    .unwrap_or_default(),
-                attempts: entry.attempts,
-                since_unix_ms: entry.changed.as_unix_ms(),
-                reason: match entry.private {
-                    Some(register) if context.node.store().is_erased(register, id) => {
-                        "its body is erased".to_owned()
-                    }
-                    _ => entry.reason.clone(),
-                },
-                retrying: entry.state == ParkedState::Retrying,
-                held: stored.is_some(),
-            }
-        };
-    let mut parked: Vec<_> = replica.parked.present().zip(stored).map(describe).collect();
+    let described = replica.parked.present().zip(stored).map(|((id, entry), stored)| {
+        let register = stored.as_ref().map(|stored| &stored.envelope.header().register);
+        v1::ParkedTransaction {
+            id: id.as_bytes().to_vec().into(),
+            register: register
+                .filter(|register| context.access.may_know(register))
+                .cloned()
+                .unwrap_or_default(),
+            attempts: entry.attempts,
+            since_unix_ms: entry.changed.as_unix_ms(),
+            reason: match entry.private {
+                Some(register) if context.node.store().is_erased(register, id) => {
+                    "its body is erased".to_owned()
+                }
+                _ => entry.reason.clone(),
+            },
+            retrying: entry.state == ParkedState::Retrying,
+            held: stored.is_some(),
+        }
+    });
+    let mut parked: Vec<_> = described.collect();
     parked.sort_by_key(|parked| parked.since_unix_ms);
     Ok(v1::ParkedTransactions { parked })
 }
@@ -102,7 +101,7 @@ fn check_unambiguous(
             _ => (ErrorKind::Conflict, format!("several {state} transactions")),
         };
         let message = format!("{wanted} names {problem} of cursor '{cursor}': {advice}");
-        return Err(ApiError { field: Some("id"), ..ApiError::new(kind, message) });
+        return Err(ApiError::new(kind, message).with_field("id"));
     }
     Ok(())
 }

@@ -40,5 +40,5 @@ pub(super) async fn check_keeps_progress(
         "cursor '{name}' would ignore the progress that was made under that name with the administrator's token: to continue there, open \
          /v1/subscribe?cursor={name}&from={position} once with the application's token. For a new start, choose another name"
     );
-    Err(ApiError { field: Some("cursor"), ..ApiError::new(ErrorKind::Conflict, message) })
+    Err(ApiError::new(ErrorKind::Conflict, message).with_field("cursor"))
 }

@@ -125,17 +125,11 @@ pub(crate) async fn find_stored_or_returned(
         Err(error) if error.kind == ErrorKind::NotFound => error,
         Err(error) => return Err(error),
     };
-    let id = match prefix.complete() {
-        Some(id) => Some(id),
-        None => context
-            .node
-            .transactions()
-            .outbox(SEARCHED_MAX)
-            .await?
-            .iter()
-            .map(|view| view.id)
-            .find(|id| prefix.matches(id)),
-    };
+    let mut id = prefix.complete();
+    if id.is_none() {
+        let outbox = context.node.transactions().outbox(SEARCHED_MAX).await?;
+        id = outbox.iter().map(|view| view.id).find(|id| prefix.matches(id));
+    }
     let Some(id) = id else { return Err(not_found) };
     let returned = read_store(context.node.store(), move |store| store.returned_transaction(&id)).await?;
     let (envelope, body) = returned.ok_or(not_found)?;

@@ -105,13 +105,8 @@ fn read_last_matching(
         let candidates = store.last_matching(end, count, &filter)?;
         let Some(first) = candidates.first() else { break };
         end = first.position - 1;
-        found.extend(
-            candidates
-                .into_iter()
-                .rev()
-                .filter(|stored| registers.matches_stored(stored))
-                .take(count - found.len()),
-        );
+        let matching = candidates.into_iter().rev().filter(|stored| registers.matches_stored(stored));
+        found.extend(matching.take(count - found.len()));
     }
     found.reverse();
     Ok(found)

@@ -74,7 +74,7 @@ impl RegisterFilter {
             "this peer does not hold register '{}': subscribe at another peer, or add it to registers.hold",
             excerpt(label)
         );
-        Err(ApiError { field: Some("register"), ..ApiError::new(ErrorKind::Conflict, message) })
+        Err(ApiError::new(ErrorKind::Conflict, message).with_field("register"))
     }
 
     /// Fails if the caller may read no register at all.

@@ -97,10 +97,8 @@ fn check_request(request: &v1::SearchRequest) -> Result<(), ApiError> {
         }
     }
     if request.until_unix_ms.is_some_and(|until| until <= request.from_unix_ms) {
-        return Err(ApiError::invalid(
-            "until",
-            "the range of time is empty: `until` must be later than `from`",
-        ));
+        let message = "the range of time is empty: `until` must be later than `from`";
+        return Err(ApiError::invalid("until", message));
     }
     if request.limit > MATCHES_MAX {
         let message = format!("limit {} is too high: use at most {MATCHES_MAX}", request.limit);

@@ -31,7 +31,6 @@ use crate::subscribe::take_request::{
 use crate::subscribe::{batches, cursors, parked};
 use crate::transactions::lookup::IdPrefix;
 
-/// Default number of events in a batch.
 const BATCH_DEFAULT: u64 = 500;
 /// Characters of a batch's name: two numbers.
 const BATCH_NAME_CHARS_MAX: usize = 41;
@@ -313,12 +312,10 @@ async fn move_cursor(
     let to = query.text(&TO);
     parse_start(to, &mut open).map_err(|_| {
         let shown = sorcha_text::excerpt(to);
-        ApiError::invalid(
-            TO.name,
-            format!(
-                "to '{shown}' is not valid: write earliest, latest, or a time such as 2026-01-31T12:00:00Z"
-            ),
-        )
+        let message = format!(
+            "to '{shown}' is not valid: write earliest, latest, or a time such as 2026-01-31T12:00:00Z"
+        );
+        ApiError::invalid(TO.name, message)
     })?;
     Ok(Json(cursors::move_to(&context, &open).await?))
 }
@@ -374,10 +371,8 @@ async fn drop_failing(
 fn parse_choice(query: &Query, verb: &str) -> Result<Vec<IdPrefix>, ApiError> {
     let ids = parse_ids(query)?;
     if ids.is_empty() != query.flag(&ALL) {
-        return Err(ApiError::invalid(
-            "id",
-            format!("name the transactions to {verb}: either with id, or with all=true"),
-        ));
+        let message = format!("name the transactions to {verb}: either with id, or with all=true");
+        return Err(ApiError::invalid("id", message));
     }
     Ok(ids)
 }

@@ -291,10 +291,8 @@ async fn recover_register(
     JsonBody(RecoverBody { owner, force }): JsonBody<RecoverBody>,
 ) -> JsonResult<v1::RegisterInfo> {
     if owner.as_ref().is_some_and(String::is_empty) {
-        return Err(ApiError::invalid(
-            "owner",
-            "the owner is empty: name a peer, or leave it out to claim the register for this peer",
-        ));
+        let message = "the owner is empty: name a peer, or leave it out to claim the register for this peer";
+        return Err(ApiError::invalid("owner", message));
     }
     let request = v1::RecoverRegisterRequest { name, owner: owner.unwrap_or_default(), force };
     Ok(Json(registers::recover(&context, request).await?))

@@ -55,28 +55,25 @@ pub(super) fn routes() -> Vec<Route> {
     let submit_any = |context, query, headers, body| submit(context, query, headers, body, Privacy::Optional);
     let submit_private =
         |context, query, headers, body| submit(context, query, headers, body, Privacy::Required);
-    vec![
+    let routes = [
         Route::post("/v1/transactions", "submit", Permission::Application, submit_any)
             .summary("Submit a transaction")
             .description("The body of the request becomes the body of the transaction. The response comes when the transaction is durable at this peer, which then sends it to all others. With `ack=N` the response comes when N other peers hold it durably too, or after `wait` with status 202; the transaction is accepted in both cases. A retry with the same Idempotency-Key within `retention.idempotencyKeys`, by default 24 h, returns 200 and the id of the first transaction. The same key with another body or register is refused with 422.")
-            .responds(201, JSON)
-            .also_responds(OTHER_SUCCESSES)
-            .binary_body()
-            .schema::<v1::SubmitResponse>()
-            .parameters(SUBMISSION)
-            .errors(&[408, 409, 413, 422, 429, 507])
             .example("curl --data-binary @FILE 'http://HOST/v1/transactions?register=R'"),
         Route::post("/v1/private-transactions", "submitPrivate", Permission::Application, submit_private)
             .summary("Submit a transaction only if the register is private")
             .description("As `POST /v1/transactions`, but the response is 409 unless `register` is the full name of a private register that this peer knows.")
+            .example("curl --data-binary @FILE 'http://HOST/v1/private-transactions?register=example.org/orders'"),
+    ];
+    Vec::from(routes.map(|route| {
+        route
             .responds(201, JSON)
             .also_responds(OTHER_SUCCESSES)
             .binary_body()
             .schema::<v1::SubmitResponse>()
             .parameters(SUBMISSION)
             .errors(&[408, 409, 413, 422, 429, 507])
-            .example("curl --data-binary @FILE 'http://HOST/v1/private-transactions?register=example.org/orders'"),
-    ]
+    }))
 }
 
 async fn submit(
@@ -126,10 +123,8 @@ pub(super) fn read_key(headers: &HeaderMap) -> Result<&str, ApiError> {
 pub(super) fn parse_headers(query: &Query) -> Result<Headers, ApiError> {
     let pairs = query.values(&HEADER).map(|text| {
         text.split_once(':').ok_or_else(|| {
-            ApiError::invalid(
-                HEADER.name,
-                format!("header '{}' has no colon: write NAME:VALUE", excerpt(text)),
-            )
+            let message = format!("header '{}' has no colon: write NAME:VALUE", excerpt(text));
+            ApiError::invalid(HEADER.name, message)
         })
     });
     Ok(Headers::new(pairs.collect::<Result<Vec<_>, _>>()?)?)

@@ -24,7 +24,6 @@ use crate::view;
 
 /// Transactions in one page.
 const PAGE_MAX: u64 = 1_000;
-/// Default number of transactions in one page.
 const PAGE_DEFAULT: u64 = 100;
 
 const ID: Parameter = Parameter::path("id", ValueType::Pattern("^[0-9a-fA-F]{8,64}$"))
