@@ -87,30 +87,49 @@ impl WantedIdentity<'_> {
     }
 }
 
-/// Whether local mode has written this `retired.crt`, or would write all of its roots anyway. Otherwise the
-/// user has written the file, and replacing it would lose a root.
-fn is_replaceable(content: &[u8], retired: &str) -> bool {
-    let in_file = parse_roots(content);
-    let retired = parse_roots(retired.as_bytes());
-    let loses_no_root = !in_file.is_empty() && in_file.iter().all(|root| retired.contains(root));
-    content.starts_with(GENERATED_HEADING.as_bytes()) || loses_no_root
+/// What a peer's `retired.crt` is before local mode writes it.
+enum RetiredFile {
+    Absent,
+    /// Local mode has written the file, or would write all of its roots anyway.
+    Replaceable,
+    /// The user has written the file, and replacing it would lose a root.
+    WrittenByUser,
+}
+
+impl RetiredFile {
+    fn inspect(file: &Path, retired: &str) -> Self {
+        let Ok(content) = read(file) else { return Self::Absent };
+        let in_file = parse_roots(&content);
+        let retired = parse_roots(retired.as_bytes());
+        let loses_no_root = !in_file.is_empty() && in_file.iter().all(|root| retired.contains(root));
+        if content.starts_with(GENERATED_HEADING.as_bytes()) || loses_no_root {
+            Self::Replaceable
+        } else {
+            Self::WrittenByUser
+        }
+    }
 }
 
 /// Writes a peer's `retired.crt`, or removes it if there is no root to write. `retired` has the retired roots
 /// of this network and of `spec.partners`, and `replaced` has those from `replaced_roots.rs`. Both are PEM.
 pub(super) fn write_retired_roots(directory: &Path, retired: &str, replaced: &str) -> Result<(), Failure> {
     let file = directory.join(RETIRED_FILE);
-    let existing = read(&file).ok();
-    if existing.as_ref().is_some_and(|content| !is_replaceable(content, retired)) {
-        let why = "it has roots of your own: add all of them to retiredRoots in spec.partners";
-        return if retired.is_empty() { Ok(()) } else { Err(file_failure("writing", &file, why)) };
+    let has_roots = !retired.is_empty() || !replaced.is_empty();
+    match RetiredFile::inspect(&file, retired) {
+        RetiredFile::WrittenByUser if retired.is_empty() => Ok(()),
+        RetiredFile::WrittenByUser => {
+            let why = "it has roots of your own: add all of them to retiredRoots in spec.partners";
+            Err(file_failure("writing", &file, why))
+        }
+        RetiredFile::Absent | RetiredFile::Replaceable if has_roots => {
+            write_if_changed(&file, format!("{GENERATED_HEADING}{retired}{replaced}").as_bytes(), 0o644)
+                .map(drop)
+        }
+        RetiredFile::Replaceable => {
+            std::fs::remove_file(&file).map_err(|error| file_failure("removing", &file, error))
+        }
+        RetiredFile::Absent => Ok(()),
     }
-    if !retired.is_empty() || !replaced.is_empty() {
-        write_if_changed(&file, format!("{GENERATED_HEADING}{retired}{replaced}").as_bytes(), 0o644)?;
-    } else if existing.is_some() {
-        std::fs::remove_file(&file).map_err(|error| file_failure("removing", &file, error))?;
-    }
-    Ok(())
 }
 
 #[cfg(test)]
