@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use clap::Args;
 use sorcha_cli::confirm::{ConfirmArgs, Effect};
-use sorcha_cli::escape;
 use sorcha_cli::text::{self, long_duration};
-use sorcha_cli::{Cell, Console, Failure, Format};
+use sorcha_cli::{Cell, Console, Failure, Format, escape};
 use sorcha_proto::v1::{BanEntry, BanRequest, Bans, ListBansRequest, PeerInfo, UnbanRequest};
 use sorcha_text::peer_name;
 

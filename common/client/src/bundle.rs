@@ -9,8 +9,7 @@ use bytes::Bytes;
 use clap::Args;
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use sorcha_cli::{Console, Failure};
-use sorcha_cli::{progress, text};
+use sorcha_cli::{Console, Failure, progress, text};
 
 use crate::admin;
 

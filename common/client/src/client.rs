@@ -19,8 +19,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint, Uri};
 use tonic::{Code, Request, Response, Status};
 
-use sorcha_cli::progress;
-use sorcha_cli::{Failure, Format, escape};
+use sorcha_cli::{Failure, Format, escape, progress};
 
 use crate::admin::Connected;
 use crate::traffic::Traffic;

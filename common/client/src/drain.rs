@@ -5,8 +5,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use sorcha_cli::confirm::{ConfirmArgs, Effect};
 use sorcha_cli::text::{count, duration};
-use sorcha_cli::{Console, Failure, Format};
-use sorcha_cli::{escape, progress};
+use sorcha_cli::{Console, Failure, Format, escape, progress};
 use sorcha_proto::v1::{DrainRequest, ResumeRequest};
 
 use crate::client::PeerConnector;

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
-use sorcha_cli::{Cell, Console, Failure, Format, Tone};
-use sorcha_cli::{escape, text};
+use sorcha_cli::{Cell, Console, Failure, Format, Tone, escape, text};
 use sorcha_proto::v1::{AdminEvent, Event, ListAdminEventsRequest, WatchEventsRequest};
 use sorcha_text::peer_name;
 use tokio::time::Instant;

@@ -2,8 +2,7 @@
 
 use bytes::Bytes;
 use futures::future::join_all;
-use sorcha_cli::Failure;
-use sorcha_cli::escape;
+use sorcha_cli::{Failure, escape};
 use sorcha_proto::v1::GetTransactionRequest;
 use tonic::Code;
 

@@ -3,8 +3,7 @@
 //!
 //! The column ROW is a peer's row in the grid.
 
-use sorcha_cli::text;
-use sorcha_cli::{Cell, Console, Failure, Tone};
+use sorcha_cli::{Cell, Console, Failure, Tone, text};
 use sorcha_proto::v1::{ListPeersRequest, ListPeersResponse, PeerInfo};
 use sorcha_registers::trust_domain_of;
 use sorcha_text::peer_name;

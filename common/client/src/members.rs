@@ -1,8 +1,7 @@
 //! The command `members`: lists the peers that belong to the network, which of them are away, how far each is
 //! behind, and which are issuers.
 
-use sorcha_cli::{Cell, Console, Failure, Format, Tone};
-use sorcha_cli::{escape, text};
+use sorcha_cli::{Cell, Console, Failure, Format, Tone, escape, text};
 use sorcha_proto::v1::{ListMembersRequest, MemberInfo};
 use sorcha_text::peer_name;
 

@@ -4,8 +4,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use sorcha_cli::{Console, Failure, Format};
-use sorcha_cli::{escape, progress, text};
+use sorcha_cli::{Console, Failure, Format, escape, progress, text};
 use sorcha_proto::v1::{PingRequest, PingResponse};
 use sorcha_text::peer_name;
 

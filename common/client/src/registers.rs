@@ -6,8 +6,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use serde::Serialize;
 use sorcha_cli::confirm::ConfirmArgs;
-use sorcha_cli::{Cell, Console, Failure, Format, Tone};
-use sorcha_cli::{escape, text};
+use sorcha_cli::{Cell, Console, Failure, Format, Tone, escape, text};
 use sorcha_proto::v1::preview_register_change_request::Change;
 use sorcha_proto::v1::{
     AddToRegisterRequest, CreateRegisterRequest, GetRegisterRequest, RecoverRegisterRequest,

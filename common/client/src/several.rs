@@ -2,8 +2,7 @@
 
 use futures::StreamExt as _;
 use serde::Serialize;
-use sorcha_cli::{Cell, Console, Failure, Tone};
-use sorcha_cli::{progress, text};
+use sorcha_cli::{Cell, Console, Failure, Tone, progress, text};
 use sorcha_proto::v1::{GetStatusRequest, Status};
 
 use crate::client::PeerConnector;

@@ -4,8 +4,7 @@
 use std::net::SocketAddr;
 
 use sorcha_cli::confirm::{ConfirmArgs, Effect};
-use sorcha_cli::{Console, Failure, Format, Tone};
-use sorcha_cli::{escape, text};
+use sorcha_cli::{Console, Failure, Format, Tone, escape, text};
 use sorcha_proto::v1::status::State;
 use sorcha_proto::v1::{
     AcceptLossRequest, BackupFinding, BackupReport, BootstrapAddress, ListMembersRequest, MemberInfo, Reach,

@@ -12,8 +12,7 @@ use serde::Serialize;
 use sorcha_cli::body::BodyWriter;
 use sorcha_cli::confirm::{ConfirmArgs, Effect};
 use sorcha_cli::terminal::OutputKind;
-use sorcha_cli::{Console, Failure, Format, Tone};
-use sorcha_cli::{escape, text};
+use sorcha_cli::{Console, Failure, Format, Tone, escape, text};
 use sorcha_proto::v1::subscribe_event::Event;
 use sorcha_proto::v1::subscribe_open::Start;
 use sorcha_proto::v1::{Gap, OriginGap, SubscribeOpen, Transaction};
@@ -106,21 +105,18 @@ impl TailArgs {
         self.cursor.as_deref().unwrap_or_default()
     }
 
-    fn start(&self) -> SubscribeOpen {
-        match self.lines {
+    fn to_request(&self) -> SubscribeOpen {
+        let start = match self.lines {
             Some(last) => SubscribeOpen { start: Start::Last.into(), last, ..SubscribeOpen::default() },
             None => self.from.clone(),
-        }
-    }
-
-    fn to_request(&self) -> SubscribeOpen {
+        };
         SubscribeOpen {
             cursor: self.cursor_name().to_owned(),
             registers: self.registers.clone(),
             register_patterns: self.register_patterns.clone(),
             origins: self.origins.clone(),
             erasures: self.erasures,
-            ..self.start()
+            ..start
         }
     }
 

@@ -8,8 +8,7 @@ use bytes::Bytes;
 use clap::Args;
 use serde::Serialize;
 use sorcha_cli::text::{self, duration};
-use sorcha_cli::{Cell, Console, Failure, Format, Tone};
-use sorcha_cli::{escape, progress};
+use sorcha_cli::{Cell, Console, Failure, Format, Tone, escape, progress};
 use sorcha_proto::v1::{Trace, TraceRequest, Transaction};
 use sorcha_text::peer_name;
 

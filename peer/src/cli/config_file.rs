@@ -114,14 +114,12 @@ fn find_foreign_paths(loaded: &LoadedConfig) -> Vec<Problem> {
     let mut problems = Vec::new();
     for setting in loaded.settings.iter().filter(|setting| is_path(setting.key)) {
         let path = setting.value.as_str();
-        let is_drive = |path: &[u8]| path[0].is_ascii_alphabetic() && path[1] == b':' && path[2] == b'\\';
+        let has_drive = matches!(path.as_bytes(), [drive, b':', b'\\', ..] if drive.is_ascii_alphabetic());
         let why = if path == "~" || path.starts_with("~/") {
             "~ is only expanded by shells"
         } else if path.starts_with(['$', '%']) {
             "variables are not expanded here"
-        } else if path.starts_with("\\\\")
-            || path.as_bytes().first_chunk::<3>().is_some_and(|path| is_drive(path))
-        {
+        } else if path.starts_with("\\\\") || has_drive {
             "it is a Windows path"
         } else {
             continue;

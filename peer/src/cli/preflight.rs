@@ -179,37 +179,23 @@ fn state_directory(config: &Config, checks: &mut Checks) {
     }
     let Some(DiskSpace { free_bytes: free, .. }) = DiskSpace::at(there) else { return };
     let shown = format!("{} has {} free", directory.display(), text::bytes(free));
-    if let Some(needed) = estimate_import_bytes(directory).filter(|needed| *needed > free) {
-        let needed = text::bytes(needed);
-        let directory = directory.display();
-        return checks.warn(
-            "state directory",
-            format!("{shown}, but importing its old store may need {needed}: add space, or run `sorcha-peer store import {directory} --via FOLDER`"),
-        );
-    }
-    match config.retention.bytes {
-        Some(wanted) if wanted > free => {
-            checks.warn(
-                "state directory",
-                format!("{shown}, but retention.bytes is {}: lower it, or add space", text::bytes(wanted)),
-            );
+    let import_bytes = estimate_import_bytes(directory).filter(|needed| *needed > free);
+    let doubt = match (import_bytes, config.retention.bytes) {
+        (Some(needed), _) => format!(
+            "but importing its old store may need {}: add space, or run `sorcha-peer store import {} --via FOLDER`",
+            text::bytes(needed),
+            directory.display()
+        ),
+        (None, Some(wanted)) if wanted > free => {
+            format!("but retention.bytes is {}: lower it, or add space", text::bytes(wanted))
         }
-        Some(_) if free < FREE_BYTES_MIN => {
-            checks.warn(
-                "state directory",
-                format!(
-                    "{shown}, and retention.bytes does not limit private registers or the outbox: add space"
-                ),
-            );
+        _ if free >= FREE_BYTES_MIN => return checks.ok("state directory", shown),
+        (None, Some(_)) => {
+            "and retention.bytes does not limit private registers or the outbox: add space".to_owned()
         }
-        None if free < FREE_BYTES_MIN => {
-            checks.warn(
-                "state directory",
-                format!("{shown}, which may fill up within days: set retention.bytes, or add space"),
-            );
-        }
-        _ => checks.ok("state directory", shown),
-    }
+        (None, None) => "which may fill up within days: set retention.bytes, or add space".to_owned(),
+    };
+    checks.warn("state directory", format!("{shown}, {doubt}"));
 }
 
 fn median_sync_time(path: &Path) -> std::io::Result<Duration> {

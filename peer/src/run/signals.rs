@@ -64,9 +64,8 @@ fn handle_signals(
     use tokio::signal::unix::{SignalKind, signal};
     let mut term = signal(SignalKind::terminate())?;
     let mut int = signal(SignalKind::interrupt())?;
-    let with_stdin = read_variable("SORCHA_EXIT_WITH_STDIN").is_some_and(|value| value == "1");
     let (end_sender, end) = oneshot::channel::<()>();
-    if with_stdin {
+    if read_variable("SORCHA_EXIT_WITH_STDIN").is_some_and(|value| value == "1") {
         std::thread::Builder::new().name("stdin".to_owned()).spawn(move || {
             // An error counts as the end.
             let _copied = std::io::copy(&mut std::io::stdin().lock(), &mut std::io::sink());
@@ -74,15 +73,10 @@ fn handle_signals(
         })?;
     }
     Ok(async move {
-        let stdin_closed = async {
-            if !with_stdin || end.await.is_err() {
-                std::future::pending::<()>().await;
-            }
-        };
         tokio::select! {
             _ = term.recv() => tracing::info!("SIGTERM"),
             _ = int.recv() => tracing::info!("SIGINT"),
-            () = stdin_closed => tracing::info!("standard input was closed"),
+            Ok(()) = end => tracing::info!("standard input was closed"),
         }
         systemd::notify_stopping(deadline);
         // The driver may have ended by itself.

@@ -54,7 +54,8 @@ impl BackgroundTasks {
             keep_roots(Arc::clone(&parts.tls), node.store().clone(), config.state.directory.clone());
         abortable.push(spawn_essential("kept roots", keeping));
         abortable.push(spawn_declarations(parts));
-        abortable.push(spawn_lag_tracking(parts));
+        let tracked = node.clone();
+        abortable.push(spawn_essential("lag", async move { tracked.sync().track_lag().await }));
         abortable.push(spawn_essential(
             "trust log",
             record_trust_changes(Arc::clone(&parts.tls), node.admin_log().clone()),
@@ -159,9 +160,4 @@ fn spawn_address_detection(config: &Config, parts: &Parts, stopping: &Cancellati
         "address detection",
         reach::detect(settings, handle, parts.transport.clone(), peers, publish, stopping.clone()),
     )
-}
-
-fn spawn_lag_tracking(parts: &Parts) -> JoinHandle<()> {
-    let node = parts.node.clone();
-    spawn_essential("lag", async move { node.sync().track_lag().await })
 }

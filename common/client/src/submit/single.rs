@@ -8,8 +8,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use sorcha_cli::progress;
-use sorcha_cli::{Console, Failure, Format, escape};
+use sorcha_cli::{Console, Failure, Format, escape, progress};
 use sorcha_content::export_line::{ExportKind, detect_export};
 use sorcha_proto::v1::submit_part::Part;
 use sorcha_proto::v1::{SubmitEnd, SubmitPart, SubmitResponse, SubmitStart};
