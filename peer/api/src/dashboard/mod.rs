@@ -95,18 +95,20 @@ async fn require_administrator(
 ) -> Response {
     let access = Access::of(request.extensions());
     let local = BrowserGuard::local(BoundAddress::Tcp(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))));
-    if caller == Caller::Remote {
-        let message = "the dashboard is open to the peer's own machine only: forward the port (ssh -L 7452:127.0.0.1:7452 HOST, or kubectl port-forward POD 7452) and open http://127.0.0.1:7452, or set listen.tokenFile";
-        return ApiError::new(ErrorKind::Forbidden, message).into_response();
+    let error = match caller {
+        Caller::Remote => {
+            let message = "the dashboard is open to the peer's own machine only: forward the port (ssh -L 7452:127.0.0.1:7452 HOST, or kubectl port-forward POD 7452) and open http://127.0.0.1:7452, or set listen.tokenFile";
+            Some(ApiError::new(ErrorKind::Forbidden, message))
+        }
+        _ if !access.is_full() => {
+            return token::refusal(access.refuse_administration("the dashboard"), request.headers());
+        }
+        Caller::Local => local.check(caller, request.uri(), request.headers()).err(),
+        // The port's own guard has checked the origin.
+        Caller::Authenticated | Caller::Unauthenticated => None,
+    };
+    match error {
+        None => next.run(request).await,
+        Some(error) => error.into_response(),
     }
-    if !access.is_full() {
-        return token::refusal(access.refuse_administration("the dashboard"), request.headers());
-    }
-    // For other callers, the port's own guard has checked the origin.
-    if caller == Caller::Local
-        && let Err(error) = local.check(caller, request.uri(), request.headers())
-    {
-        return error.into_response();
-    }
-    next.run(request).await
 }
