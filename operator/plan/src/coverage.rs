@@ -88,16 +88,14 @@ pub(crate) fn notices(spec: &SorchaPeerNetworkSpec) -> Vec<Notice> {
     let default = json(SorchaPeerNetworkSpec::default());
     let mut written = spec.clone();
     written.pools.retain(|pool| {
-        let name = pool.name.clone();
-        let replicas = pool.replicas;
-        *pool
-            != Pool {
-                name,
-                replicas,
-                hold: pool.hold.clone(),
-                retention: pool.retention.clone(),
-                ..Pool::default()
-            }
+        let applied = Pool {
+            name: pool.name.clone(),
+            replicas: pool.replicas,
+            hold: pool.hold.clone(),
+            retention: pool.retention.clone(),
+            ..Pool::default()
+        };
+        *pool != applied
     });
     let written = json(written);
     let is_set = |field: &str| {

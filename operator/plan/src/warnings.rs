@@ -8,7 +8,7 @@ use sorcha_crds::{Pool, Problem, ServiceType};
 use sorcha_text::IpNetwork;
 
 use crate::kubernetes::network_policy::{describe_ports, list_undecided_ports};
-use crate::model::exposure::gateway_networks;
+use crate::model::exposure::{gateway_networks, named_address};
 use crate::model::network::{Validated, pool_path};
 use crate::names::CONTAINER;
 use crate::permissions::PermissionCheck;
@@ -118,9 +118,7 @@ fn of_pod(path: &str, spec: &Value) -> Vec<Problem> {
 /// The node ports of a pool's peers. A pool without peers has that of its first.
 fn node_ports(pool: &Pool) -> BTreeSet<u16> {
     let expose = pool.expose.as_ref().filter(|expose| expose.service_type == ServiceType::NodePort);
-    let Some(address) = expose.and_then(|expose| expose.address.as_ref()) else { return BTreeSet::new() };
-    let port =
-        |ordinal: u32| address.replace("{ordinal}", &ordinal.to_string()).rsplit(':').next()?.parse().ok();
+    let port = |ordinal: u32| named_address(expose?, ordinal)?.rsplit(':').next()?.parse().ok();
     (0..pool.peers().max(1)).filter_map(port).collect()
 }
 

@@ -248,6 +248,11 @@ impl<'a> Member<'a> {
         self.pod.is_some_and(|pod| pod.unready_application().is_some())
     }
 
+    /// Whether its peer is ready, in a pod that is not being deleted.
+    pub(crate) fn is_available(&self) -> bool {
+        self.pod.is_some_and(|pod| pod.is_ready && !pod.is_terminating)
+    }
+
     /// Whether the peer has finished a drain and has not restarted since. A restart ends the drain.
     pub(crate) fn is_drained(&self) -> bool {
         let has_finished = self.pod.and_then(|pod| pod.drain.as_ref()).is_some_and(|drain| drain.is_drained);

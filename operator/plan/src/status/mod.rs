@@ -219,9 +219,8 @@ fn status_without_plan(
         "PartnersLinked",
         "Restored",
         "Warnings",
-    ]
-    .into_iter();
-    conditions.extend(kept.filter_map(|type_| before?.condition(type_).cloned()));
+    ];
+    conditions.extend(kept.into_iter().filter_map(|type_| before?.condition(type_).cloned()));
     let mut status = SorchaPeerNetworkStatus {
         observed_generation: generation,
         conditions,
@@ -257,8 +256,7 @@ impl Report<'_> {
 
     /// Numbers of wanted peers, and of those that are ready and not being deleted.
     fn wanted_and_running(&self) -> (usize, usize) {
-        let runs = |it: &&Member<'_>| it.pod.is_some_and(|pod| pod.is_ready && !pod.is_terminating);
-        (self.members.wanted().count(), self.members.wanted().filter(runs).count())
+        (self.members.wanted().count(), self.members.wanted().filter(|member| member.is_available()).count())
     }
 
     fn count_unready_applications(&self) -> usize {

@@ -124,7 +124,7 @@ impl ProblemSources<'_> {
                 .members
                 .all
                 .iter()
-                .filter(|member| member.pod.is_some() && !is_ready(member))
+                .filter(|member| member.pod.is_some() && !member.is_available())
                 .all(explains_unreadiness),
             _ => false,
         }
@@ -153,20 +153,16 @@ impl ProblemSources<'_> {
                     && self.network.spec.bootstrap.addresses.is_empty()
                     && member.report().is_some_and(|report| report.peers_known == 0);
             }
-            return !self.members.all.iter().any(|other| other.name != member.name && is_ready(other));
+            return !self.members.all.iter().any(|other| other.name != member.name && other.is_available());
         }
         let is_blocked = self.observed.pools.get(member.pool).is_some_and(|pool| pool.trouble.is_some());
         match member.pod {
             _ if !member.is_wanted => true,
             Some(pod) if problem.is(Code::PeerDrained) => pod.drain.is_some(),
-            Some(_) => !is_ready(member),
+            Some(_) => !member.is_available(),
             None => is_blocked,
         }
     }
-}
-
-fn is_ready(member: &Member<'_>) -> bool {
-    member.pod.is_some_and(|pod| pod.is_ready && !pod.is_terminating)
 }
 
 /// Whether the peer of a pod that is not ready says why.

@@ -170,8 +170,7 @@ fn find_quarantined_of_partners(network: &Validated, members: &Members<'_>) -> O
 /// Peers that run but do not answer, or whose store fails.
 fn find_peer_problems(members: &Members<'_>, now_unix_ms: i64) -> Vec<Finding> {
     let mut found = Vec::new();
-    let ready =
-        || members.all.iter().filter(|it| it.pod.is_some_and(|pod| pod.is_ready && !pod.is_terminating));
+    let ready = || members.all.iter().filter(|member| member.is_available());
     let old = |it: &&Member<'_>| it.readiness_age_ms(now_unix_ms) > SILENT_MS;
     let silent: Vec<(&Member<'_>, &String)> =
         ready().filter(old).filter_map(|it| Some((it, it.pod?.peer.as_ref()?.as_ref().err()?))).collect();

@@ -24,11 +24,8 @@ pub(super) fn problems(spec: &SorchaPeerNetworkSpec, namespace: &str) -> Vec<Pro
         problems.extend(unknown_pool(&path, application.pool.as_deref(), &pools));
     }
     for (index, grant) in spec.application_grants.iter().enumerate() {
-        problems.extend(unknown_pool(
-            &format!("spec.applicationGrants[{index}]"),
-            grant.pool.as_deref(),
-            &pools,
-        ));
+        let path = format!("spec.applicationGrants[{index}]");
+        problems.extend(unknown_pool(&path, grant.pool.as_deref(), &pools));
     }
     if let Some(expose) = &spec.expose_applications {
         let path = "spec.exposeApplications";
@@ -108,12 +105,8 @@ fn template_problems(path: &str, template: &Value) -> Vec<Problem> {
         );
         problems.push(Problem::new(path, message));
     }
-    if template["spec"]["volumes"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .any(|it| it["name"] == APPLICATIONS_VOLUME)
-    {
+    let mut volumes = template["spec"]["volumes"].as_array().into_iter().flatten();
+    if volumes.any(|volume| volume["name"] == APPLICATIONS_VOLUME) {
         let message = format!(
             "has a volume {APPLICATIONS_VOLUME}, which is a name that the peer uses: choose another name."
         );

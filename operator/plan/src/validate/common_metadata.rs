@@ -29,18 +29,14 @@ pub(super) fn problems(spec: &SorchaPeerNetworkSpec) -> Vec<Problem> {
             if own.contains_key(key) || RESERVED.iter().any(|start| key.starts_with(start)) {
                 problems.push(Problem::new(path, "is reserved for the operator: choose another key."));
             } else if !is_key(key) {
-                problems.push(Problem::new(
-                    path,
-                    format!("is not a valid key: after an optional DNS name and '/', {SYNTAX}."),
-                ));
+                let message = format!("is not a valid key: after an optional DNS name and '/', {SYNTAX}.");
+                problems.push(Problem::new(path, message));
             }
         }
     }
     for (key, value) in spec.common_labels.iter().filter(|(_, value)| !value.is_empty() && !is_name(value)) {
-        problems.push(Problem::new(
-            format!("spec.commonLabels.{key}"),
-            format!("'{value}' is not a valid value: {SYNTAX}."),
-        ));
+        let message = format!("'{value}' is not a valid value: {SYNTAX}.");
+        problems.push(Problem::new(format!("spec.commonLabels.{key}"), message));
     }
     problems
 }
