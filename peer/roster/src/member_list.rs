@@ -127,12 +127,8 @@ impl MemberList {
         let content =
             v1::MemberList { root_digest: signer.to_vec().into(), version, members }.encode_to_vec();
         let signature = key.sign(&[MEMBER_LIST, &content].concat())?.into();
-        Ok(Self {
-            signer,
-            version,
-            entries,
-            signed: v1::SignedStatement { content: content.into(), signature },
-        })
+        let signed = v1::SignedStatement { content: content.into(), signature };
+        Ok(Self { signer, version, entries, signed })
     }
 
     /// `None` if its issuer is unknown.

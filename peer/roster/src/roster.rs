@@ -91,9 +91,7 @@ impl Roster {
     /// only from a member, which has stored them before it learnt of that issuer's removal, or has them from
     /// such a member.
     pub fn merge(&mut self, other: &Self, sender: Option<&PublicKey>) -> Result<bool, RosterError> {
-        if other.network_key != self.network_key {
-            return Err(RosterError::OtherNetwork);
-        }
+        self.check_network(&other.network_key)?;
         let is_joining = self.members.is_empty();
         let mut is_new = self.add_all(other, |_| false)?;
         let is_vouched = sender.is_some_and(|key| self.member_with_key(key).is_some());
@@ -109,9 +107,7 @@ impl Roster {
     /// still write to the backup. If only the backup says that an issuer was removed, that issuer's removals
     /// count.
     pub fn merge_backup(&mut self, backed_up: &Self) -> Result<bool, RosterError> {
-        if backed_up.network_key != self.network_key {
-            return Err(RosterError::OtherNetwork);
-        }
+        self.check_network(&backed_up.network_key)?;
         let before = self.clone();
         self.add_all(backed_up, |signer| !before.has_removed(signer))
     }
@@ -135,10 +131,12 @@ impl Roster {
         rosters.into_iter().map(merge).collect()
     }
 
+    fn check_network(&self, network_key: &[u8; 32]) -> Result<(), RosterError> {
+        if *network_key == self.network_key { Ok(()) } else { Err(RosterError::OtherNetwork) }
+    }
+
     fn add_issuers(&mut self, other: &Self) -> Result<(), RosterError> {
-        if other.network_key != self.network_key {
-            return Err(RosterError::OtherNetwork);
-        }
+        self.check_network(&other.network_key)?;
         let mut statements = self.statements().clone();
         other.issuers().try_for_each(|issuer| statements.add_issuer(issuer))?;
         self.replace_statements(statements).map(drop)
@@ -169,9 +167,7 @@ impl Roster {
         is_removed: bool,
         now: Timestamp,
     ) -> Result<(), RosterError> {
-        if key.public_key() != self.network_key {
-            return Err(RosterError::OtherNetwork);
-        }
+        self.check_network(&key.public_key())?;
         let mut statements = self.statements().clone();
         statements.add_issuer(&IssuerEntry::sign(key, issuer, is_removed, now)?)?;
         self.replace_statements(statements).map(drop)

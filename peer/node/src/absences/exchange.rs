@@ -34,7 +34,7 @@ pub(super) async fn ask_peer(
 
 /// Answers the requests of linked peers until the peer stops.
 pub(super) async fn answer_requests(node: &NodeHandle, transport: &Transport) -> Result<(), Stopped> {
-    let storage = LedgerStorage::new(node.store().clone());
+    let storage = LedgerStorage(node.store().clone());
     let mut requests = BroadcastStream::new(transport.subscribe_expired_requests());
     while let Some(request) = requests.next().await {
         // A dropped request is repeated later.

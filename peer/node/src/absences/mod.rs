@@ -34,7 +34,7 @@ pub fn track_absences(node: NodeHandle, transport: Transport) -> impl Future<Out
 
 async fn run_ledger(node: &NodeHandle, transport: &Transport, start: u64) -> Result<(), Stopped> {
     let clock = Clock::start();
-    let storage = LedgerStorage::new(node.store().clone());
+    let storage = LedgerStorage(node.store().clone());
     let file = storage::open_expected_file(node.state_directory());
     let mut ledger = SequenceLedger::new(node.identity().id, start, file.load());
     // The ledger asks a few peers at a time, and each request ends within its timeout.

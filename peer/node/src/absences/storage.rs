@@ -30,13 +30,9 @@ pub(super) fn open_expected_file(state_directory: &Path) -> StateFile<ExpectedTi
 
 /// The store as the ledger sees it.
 #[derive(Debug, Clone)]
-pub(super) struct LedgerStorage(Store);
+pub(super) struct LedgerStorage(pub(super) Store);
 
 impl LedgerStorage {
-    pub(super) fn new(store: Store) -> Self {
-        Self(store)
-    }
-
     /// Performs a read. It blocks the thread.
     pub(super) fn read(&self, read: LedgerRead) -> Result<LedgerData, StoreFault> {
         let store = &self.0;

@@ -86,7 +86,7 @@ impl TestLedger {
         let head = *store.head().borrow();
         Self {
             ledger: SequenceLedger::new(id("own"), head, saved.clone()),
-            storage: LedgerStorage::new(store.clone()),
+            storage: LedgerStorage(store.clone()),
             now: Now { wall: wall_now(), ..Now::default() },
             observation: Observation {
                 sync: SyncState { phase: SyncPhase::Synced, is_caught_up: true },

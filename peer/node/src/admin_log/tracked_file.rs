@@ -35,11 +35,8 @@ impl TrackedFile {
         let removed = self.items.difference(&items).map(|item| format!("removed: {}", item.text));
         let added = items.difference(&self.items).map(|item| format!("added: {}", item.text));
         for message in removed.chain(added) {
-            self.log.add(Entry::new(
-                Actor::new(Source::Peer, format!("file {}", self.name)),
-                self.kind,
-                message,
-            ));
+            let actor = Actor::new(Source::Peer, format!("file {}", self.name));
+            self.log.add(Entry::new(actor, self.kind, message));
         }
         if let Some(path) = &self.snapshot {
             self.log.set_snapshot(path.clone(), items.clone());

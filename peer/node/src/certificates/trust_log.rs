@@ -21,11 +21,8 @@ pub async fn record_trust_changes(tls: Arc<TlsState>, log: AdminLog) {
             credentials.deny_list.denied.to_text().lines().map(|line| line.to_owned().into()).collect(),
         );
         let roots = credentials.bundle.roots().map(|root| {
-            FileItem::from(format!(
-                "root {} of trust domain {}",
-                hex::encode(root.sha256()),
-                root.trust_domain()
-            ))
+            let digest = hex::encode(root.sha256());
+            FileItem::from(format!("root {digest} of trust domain {}", root.trust_domain()))
         });
         trusted.update(roots.collect());
     }

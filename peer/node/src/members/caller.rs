@@ -108,11 +108,9 @@ pub async fn call_member(
 ) -> Result<String, UpdateError> {
     let failed = |error: MembersError| UpdateError::Failed(format!("{address}: {error}"));
     let (answer, key) = update(files, proxy, address, &files.roster().map_err(failed)?).await?;
-    let merge = |roster: &mut Roster| -> Result<(), MembersError> {
-        roster.merge(&Roster::from_message(answer)?, key.as_ref())?;
-        Ok(())
-    };
-    let (roster, ()) = files.change_roster(merge).map_err(failed)?;
+    let merged =
+        files.change_roster(|roster| Ok(roster.merge(&Roster::from_message(answer)?, key.as_ref())?));
+    let (roster, _) = merged.map_err(failed)?;
     let member = key.and_then(|key| Some(roster.member_with_key(&key)?.name.clone()));
     member.ok_or_else(|| UpdateError::Failed(format!("{address}: the machine there is not in this network")))
 }

@@ -221,11 +221,8 @@ impl MemberFiles {
         let path = self.directory.join(ISSUER_DIRECTORY);
         make_directory(&self.directory)?;
         if path.exists() {
-            fs::remove_dir_all(&path).map_err(|source| FileError::Io {
-                path: path.clone(),
-                verb: "remove",
-                source,
-            })?;
+            let failed = |source| FileError::Io { path: path.clone(), verb: "remove", source };
+            fs::remove_dir_all(&path).map_err(failed)?;
         }
         write_authority(&path, &authority)?;
         Ok(Issuer::new(authority)?)
