@@ -89,11 +89,8 @@ impl Series {
 
     /// The objects that are not known to be damaged.
     pub(crate) fn objects(&self) -> impl Iterator<Item = ObjectName> {
-        self.packs
-            .iter()
-            .copied()
-            .map(ObjectName::Pack)
-            .chain(self.records.iter().copied().map(ObjectName::Record))
+        let packs = self.packs.iter().copied().map(ObjectName::Pack);
+        packs.chain(self.records.iter().copied().map(ObjectName::Record))
     }
 
     /// All objects, including damaged ones.

@@ -96,13 +96,8 @@ pub(crate) async fn write(
     args.location.address.check_not_remote()?;
     let session = Session::new(connector, args);
     if args.confirm.dry_run {
-        let previewing = preview_writing(
-            args.confirm,
-            &args.location,
-            args.deletion.retention,
-            session.connect(),
-            console,
-        );
+        let retention = args.deletion.retention;
+        let previewing = preview_writing(args.confirm, &args.location, retention, session.connect(), console);
         return Box::pin(previewing).await;
     }
     if !args.follow {

@@ -50,25 +50,18 @@ pub(crate) async fn roots(
         };
         return console.print(&confirmed.iter().map(find).collect::<Result<String, _>>()?);
     }
-    let described = roots
-        .iter()
-        .filter_map(|root| sorcha_pki::describe(root).ok().map(|info| (fingerprint_of(root), info)));
-    let listed: Vec<Root> = described
-        .map(|(fingerprint, info)| Root {
-            fingerprint,
-            uri: info.uris.join(" "),
-            not_before_unix_ms: info.not_before.as_millisecond(),
-        })
-        .collect();
+    let described = roots.iter().filter_map(|root| {
+        let info = sorcha_pki::describe(root).ok()?;
+        let not_before_unix_ms = info.not_before.as_millisecond();
+        Some(Root { fingerprint: fingerprint_of(root), uri: info.uris.join(" "), not_before_unix_ms })
+    });
+    let listed: Vec<Root> = described.collect();
     if format != Format::Table {
         return console.value(format, &listed);
     }
     let row = |root: &Root| {
-        vec![
-            Cell::new(&root.fingerprint),
-            Cell::new(&root.uri),
-            Cell::new(text::second(root.not_before_unix_ms.max(0) as u64)),
-        ]
+        let since = text::second(root.not_before_unix_ms.max(0) as u64);
+        vec![Cell::new(&root.fingerprint), Cell::new(&root.uri), Cell::new(since)]
     };
     console.table(&["FINGERPRINT", "TRUST DOMAIN", "SINCE"], listed.iter().map(row))
 }

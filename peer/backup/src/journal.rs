@@ -206,11 +206,8 @@ pub(crate) struct ErasedIds(BTreeSet<([u8; 32], RegisterId)>);
 
 impl ErasedIds {
     pub(crate) fn of<'a>(erasures: impl Iterator<Item = &'a JournalErasure>) -> Self {
-        Self(
-            erasures
-                .flat_map(|it| it.signed.erasure.ids.iter().map(|id| (*id, it.signed.erasure.register)))
-                .collect(),
-        )
+        let erasures = erasures.map(|known| &known.signed.erasure);
+        Self(erasures.flat_map(|erasure| erasure.ids.iter().map(|id| (*id, erasure.register))).collect())
     }
 
     pub(crate) fn is_empty(&self) -> bool {

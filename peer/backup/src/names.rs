@@ -106,14 +106,8 @@ impl SeriesName {
 
 impl fmt::Display for SeriesName {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            out,
-            "{:013}-{}-{}-{}",
-            self.started_unix_ms,
-            self.start_position,
-            hex::encode(self.uri_hash),
-            self.peer
-        )
+        let Self { started_unix_ms, start_position, uri_hash, peer } = self;
+        write!(out, "{started_unix_ms:013}-{start_position}-{}-{peer}", hex::encode(uri_hash))
     }
 }
 

@@ -140,10 +140,6 @@ pub(crate) async fn read_start(
     let stored = repository.location.read(series.path_of(&object), bytes).await?.unwrap_or_default();
     let Some(id) = object.key() else { return Ok(stored) };
     let context = encryption_context(series, &object);
-    Ok(repository
-        .keys
-        .find(id)
-        .and_then(|key| key.decrypt_start(&context, &stored))
-        .unwrap_or_default()
-        .into())
+    let start = repository.keys.find(id).and_then(|key| key.decrypt_start(&context, &stored));
+    Ok(start.unwrap_or_default().into())
 }

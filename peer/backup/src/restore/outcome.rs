@@ -88,12 +88,8 @@ impl Restored {
 
     /// Counts transactions that no peer was offered.
     pub(super) fn add_refusal(&mut self, cause: &str, reason: String, count: u64) {
-        self.add_refusals([RestoreRefusal {
-            cause: cause.to_owned(),
-            reason,
-            count,
-            by_present_retention: false,
-        }]);
+        let refusal = RestoreRefusal { cause: cause.to_owned(), reason, count, by_present_retention: false };
+        self.add_refusals([refusal]);
     }
 
     /// The warning about the transactions that belong to an accepted loss, if the peer has refused any.

@@ -212,11 +212,8 @@ impl Evidence {
             self.journals()
                 .any(|journal| journal.expired_series.contains(name) || journal.lost_series.contains(name))
         };
-        let present = self
-            .series
-            .iter()
-            .filter(|loaded| loaded.has_checkpoint())
-            .map(|loaded| loaded.series.name.to_string());
+        let finished = self.series.iter().filter(|loaded| loaded.has_checkpoint());
+        let present = finished.map(|loaded| loaded.series.name.to_string());
         let known = self.journals().flat_map(|journal| journal.known_series.iter().cloned());
         present.chain(known).filter(|name| !is_released(name)).collect()
     }
@@ -427,10 +424,8 @@ impl Evidence {
         if !paths.is_empty()
             && let Some(newest) = self.series.last_mut()
         {
-            newest
-                .series
-                .write_record(repository, RecordKind::Admission, &build_admission(paths), now_unix_ms)
-                .await?;
+            let admission = build_admission(paths);
+            newest.series.write_record(repository, RecordKind::Admission, &admission, now_unix_ms).await?;
         }
         Ok(())
     }

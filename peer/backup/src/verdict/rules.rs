@@ -265,13 +265,8 @@ impl<'a> SeriesRules<'a> {
     /// In older backups, ordinary packs may hold transactions that were signed without a valid certificate.
     /// Those packs are never copied again.
     fn judge_validity(&mut self) {
-        let checked = self
-            .loaded
-            .series
-            .packs
-            .iter()
-            .filter(|pack| !pack.awaits_signatures())
-            .filter_map(|pack| self.find_checked(*pack));
+        let ordinary = self.loaded.series.packs.iter().filter(|pack| !pack.awaits_signatures());
+        let checked = ordinary.filter_map(|pack| self.find_checked(*pack));
         let items: BTreeSet<u64> = checked
             .flat_map(|pack| pack.outside_validity.iter().copied())
             .filter(|item| !self.evidence.is_accepted(*item))
@@ -402,14 +397,6 @@ fn judge_erasures(evidence: &Evidence, verdict: &mut Verdict) {
         .count() as u64;
 }
 
-fn count_by_key(objects: impl Iterator<Item = ObjectName>) -> BTreeMap<Option<KeyId>, usize> {
-    let mut counts = BTreeMap::new();
-    for object in objects {
-        *counts.entry(object.key()).or_insert(0) += 1;
-    }
-    counts
-}
-
 fn judge_keys(evidence: &Evidence, verdict: &mut Verdict) {
     let mut warn = |kind: &str, message: &str, advice: &str| {
         verdict.warnings.push(finding(kind, &evidence.location, message, advice));
@@ -421,7 +408,10 @@ fn judge_keys(evidence: &Evidence, verdict: &mut Verdict) {
         }
         return;
     };
-    let counts = count_by_key(evidence.objects());
+    let mut counts: BTreeMap<Option<KeyId>, usize> = BTreeMap::new();
+    for object in evidence.objects() {
+        *counts.entry(object.key()).or_default() += 1;
+    }
     if let Some(count) = counts.get(&None) {
         let advice = "`backup write --key-file` encrypts them, and deletes them once they are not locked.";
         warn("not-encrypted", &format!("still has {count} unencrypted objects"), advice);

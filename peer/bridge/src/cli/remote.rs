@@ -116,15 +116,13 @@ impl BridgeAddress {
         let authorization = self.authorization()?;
         let url = format!("http://{address}{path}");
         let body = body.map(|body| (JSON, body));
-        let answer =
-            HttpClient::new().send(method, &url, Some(&authorization), body).await.map_err(|error| {
-                match error {
-                    HttpError::NotSent(..) => {
-                        Failure::Unreachable(format!("no bridge answers at {address}: {error}"))
-                    }
-                    HttpError::Uncertain(..) => Failure::TimedOut(error.to_string()),
-                }
-            })?;
+        let answer = HttpClient::new().send(method, &url, Some(&authorization), body).await;
+        let answer = answer.map_err(|error| match error {
+            HttpError::NotSent(..) => {
+                Failure::Unreachable(format!("no bridge answers at {address}: {error}"))
+            }
+            HttpError::Uncertain(..) => Failure::TimedOut(error.to_string()),
+        })?;
         let is_refusal =
             serde_json::from_slice::<serde_json::Value>(&answer.body).is_ok_and(|it| it["error"].is_string());
         match answer.status {

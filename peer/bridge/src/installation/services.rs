@@ -184,10 +184,8 @@ impl SorchaServices {
         register: &str,
         number: u64,
     ) -> Result<Vec<Box<RawValue>>, ServiceError> {
-        Ok(self
-            .get(&format!("/api/registers/{register}/dockets/{number}/transactions"))
-            .await?
-            .unwrap_or_default())
+        let path = format!("/api/registers/{register}/dockets/{number}/transactions");
+        Ok(self.get(&path).await?.unwrap_or_default())
     }
 
     /// The hash of a docket; none if it is not there.

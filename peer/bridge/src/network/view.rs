@@ -173,16 +173,9 @@ fn find_shares(registers: &[RegisterInfo]) -> BTreeMap<Channel, PrivateShare> {
         let (writers, readers) = replicas.partition(|member| submitters.contains(member));
         let is_linked = dockets.linked.contains(home)
             || dockets.members.len() >= FULLY_LINKED_BELOW && !dockets.linked.is_empty();
-        Some((
-            channel,
-            PrivateShare {
-                is_member: dockets.is_member,
-                writers,
-                readers,
-                is_linked,
-                is_caught_up: dockets.caught_up,
-            },
-        ))
+        let is_member = dockets.is_member;
+        let is_caught_up = dockets.caught_up;
+        Some((channel, PrivateShare { is_member, writers, readers, is_linked, is_caught_up }))
     };
     registers.iter().filter_map(share).collect()
 }

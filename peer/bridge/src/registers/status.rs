@@ -240,13 +240,8 @@ impl StatusInputs<'_> {
         for (rival, overlap) in &observed.rivals {
             let agreement = compare(rival.chain(*overlap), height, None);
             let succession = self.succession(channel, rival);
-            status.warn(problems::two_homes(
-                id,
-                self.name(&rival.peer),
-                rival.height(),
-                agreement,
-                succession,
-            ));
+            let name = self.name(&rival.peer);
+            status.warn(problems::two_homes(id, name, rival.height(), agreement, succession));
         }
         if status.holds_submissions && status.state == State::Current {
             status.state = State::Behind;

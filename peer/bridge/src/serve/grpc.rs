@@ -2,11 +2,10 @@
 //! list peers and to announce dockets. The service for docket synchronisation only reports that it is
 //! unavailable.
 
-use std::pin::Pin;
 use std::sync::Arc;
 
 use axum::Router;
-use futures::Stream;
+use futures::stream::BoxStream;
 use sorcha_cli::text::now_unix_ms;
 use tonic::service::Routes;
 use tonic::{Request, Response, Status, async_trait};
@@ -94,7 +93,7 @@ impl DocketSyncService for SorchaCalls {
         Ok(Response::new(LatestResponse { network_available: false, ..LatestResponse::default() }))
     }
 
-    type SyncDocketsStream = Pin<Box<dyn Stream<Item = Result<SyncDocketEntry, Status>> + Send>>;
+    type SyncDocketsStream = BoxStream<'static, Result<SyncDocketEntry, Status>>;
 
     async fn sync_dockets(
         &self,

@@ -266,14 +266,8 @@ async fn unban(
     if !peer.banned {
         return Err(Refusal::conflict("the peer is not banned"));
     }
-    bridge
-        .peer
-        .client()
-        .await?
-        .node()
-        .unban(UnbanRequest { who: peer.uri.clone() })
-        .await
-        .map_err(PeerError::from)?;
+    let request = UnbanRequest { who: peer.uri.clone() };
+    bridge.peer.client().await?.node().unban(request).await.map_err(PeerError::from)?;
     if bridge.refresh_view().await?.bans.iter().any(|ban| ban.who == peer.uri) {
         return Err(Refusal::conflict("the peer's configuration bans it: remove the ban there"));
     }

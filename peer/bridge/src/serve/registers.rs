@@ -141,13 +141,8 @@ fn describe_subscription(status: &RegisterStatus) -> Value {
 async fn subscriptions(State(supervisor): Shared, _: SignedIn) -> Json<Vec<Value>> {
     supervisor.bridge.await_plan().await;
     let statuses = supervisor.bridge.statuses();
-    Json(
-        statuses
-            .iter()
-            .filter(|status| status.state != RegisterState::Unsubscribed)
-            .map(describe_subscription)
-            .collect(),
-    )
+    let subscribed = statuses.iter().filter(|status| status.state != RegisterState::Unsubscribed);
+    Json(subscribed.map(describe_subscription).collect())
 }
 
 async fn subscribe(

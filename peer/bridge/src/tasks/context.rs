@@ -88,10 +88,8 @@ impl RegisterContext {
 
     /// The home's messages under the label of dockets that this peer has received since then.
     pub(super) async fn read_published(&self, since_unix_ms: u64) -> Result<Subscription, PeerError> {
-        self.bridge
-            .peer
-            .read_since(since_unix_ms, &[self.channel.label(Topic::Dockets)], &[self.home()])
-            .await
+        let labels = [self.channel.label(Topic::Dockets)];
+        self.bridge.peer.read_since(since_unix_ms, &labels, &[self.home()]).await
     }
 
     /// The number of the docket that has a transaction. An id that the Register Service cannot be asked for

@@ -59,10 +59,8 @@ async fn check_events(
                 && !event.is_from_system()
                 && bridge.services.is_outside_dockets(register.id(), &event.transaction_id).await?
             {
-                record_write(
-                    register,
-                    DirectWrite { transaction: event.transaction_id, unix_ms: entry.unix_ms },
-                );
+                let write = DirectWrite { transaction: event.transaction_id, unix_ms: entry.unix_ms };
+                record_write(register, write);
             }
             *last = entry;
         }

@@ -218,12 +218,9 @@ impl Supervisor {
             match apply.await {
                 Ok(()) => register.clear_error("members"),
                 Err(error) => {
-                    let former =
-                        share.map(|share| &(&share.writers | &share.readers) - &(&writers | &readers));
-                    register.set_error(
-                        "members",
-                        &describe_failure(id, &view.uri, &former.unwrap_or_default(), &error),
-                    );
+                    let former = share
+                        .map_or_default(|share| &(&share.writers | &share.readers) - &(&writers | &readers));
+                    register.set_error("members", &describe_failure(id, &view.uri, &former, &error));
                 }
             }
         }

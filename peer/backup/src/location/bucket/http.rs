@@ -95,10 +95,8 @@ impl Http {
             Duration::from_secs((request.body().content_length() / UPLOAD_BYTES_PER_SECOND_MIN) as u64);
         let response = timeout(SILENCE_MAX + upload, self.client.request(request)).await.map_err(silent)?;
         let response = response.map_err(|error| {
-            HttpError::new(
-                if error.is_connect() { HttpErrorKind::Connect } else { HttpErrorKind::Request },
-                error,
-            )
+            let kind = if error.is_connect() { HttpErrorKind::Connect } else { HttpErrorKind::Request };
+            HttpError::new(kind, error)
         })?;
         let (head, mut body) = response.into_parts();
         let mut content = Vec::new();

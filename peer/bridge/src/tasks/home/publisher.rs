@@ -121,12 +121,9 @@ impl Publisher {
 
     async fn await_announced(&self) {
         let began = Instant::now();
+        let is_unchanged = |record: Register| record.height == self.history.head.height;
         while began.elapsed() < ANNOUNCED_WAIT
-            && self
-                .context
-                .record()
-                .await
-                .is_ok_and(|it| it.is_some_and(|it| it.height == self.history.head.height))
+            && self.context.record().await.is_ok_and(|record| record.is_some_and(is_unchanged))
         {
             sleep((began.elapsed() / 10).max(ANNOUNCED_POLL_MIN)).await;
         }
@@ -264,11 +261,8 @@ impl Publisher {
             self.context.hash_at(height).await?.ok_or(TaskError::NoDocket(height.saturating_sub(1)))?;
         self.history.withdraw_after(PublishedHead { height, hash });
         self.problem.clear();
-        Ok(self
-            .context
-            .bridge
-            .publish_note(&self.context.channel, NoteContent::Head(self.build_note()))
-            .await?)
+        let note = NoteContent::Head(self.build_note());
+        Ok(self.context.bridge.publish_note(&self.context.channel, note).await?)
     }
 
     /// Of a register that is shared for the first time, only the newest docket is published. Replicas ask for
@@ -313,14 +307,11 @@ impl Publisher {
         // A register that was lost keeps its last name, under which it is created again.
         let earlier = self.context.head_note().map(|head| head.name);
         let observed = register.observed.lock();
+        let description = observed.record.as_ref().and_then(|record| record.description.as_deref());
         let has_heartbeat = !bridge.is_heartbeat_refused.load(Ordering::Relaxed);
         Head {
             name: earlier.filter(|_| observed.name.is_empty()).unwrap_or_else(|| shorten(&observed.name)),
-            description: observed
-                .record
-                .as_ref()
-                .and_then(|record| record.description.as_deref())
-                .map(shorten),
+            description: description.map(shorten),
             height: self.history.head.height,
             hash: self.history.head.hash.clone(),
             problem: self.problem.clone(),

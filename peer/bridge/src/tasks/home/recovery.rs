@@ -90,10 +90,8 @@ pub(super) async fn recall(context: &RegisterContext, replica: &str) -> Result<(
         return Ok(());
     }
     let mut messages = bridge.peer.read_new(&[channel.label(Topic::Requests)], &[replica]).await?;
-    bridge
-        .peer
-        .send(channel, Topic::Outcomes, &Recall { recall_from: replica.to_owned(), first: writer.next })
-        .await?;
+    let recall = Recall { recall_from: replica.to_owned(), first: writer.next };
+    bridge.peer.send(channel, Topic::Outcomes, &recall).await?;
     let failure = |problem: String| {
         TaskError::Stuck(format!("the copy at {} {problem}", peer_name(replica, context.home())))
     };

@@ -313,10 +313,7 @@ impl Submitter {
             reason: reason.chars().take(REASON_CHARS_MAX).collect(),
         };
         let key = key_of(&["outcome", &hex::encode(&message.header.id), occasion]);
-        Ok(bridge
-            .peer
-            .publish(&channel.label(Topic::Outcomes), channel.is_private(), &key, to_json(&outcome))
-            .await?
-            .duplicate)
+        let label = channel.label(Topic::Outcomes);
+        Ok(bridge.peer.publish(&label, channel.is_private(), &key, to_json(&outcome)).await?.duplicate)
     }
 }
