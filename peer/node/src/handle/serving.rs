@@ -103,7 +103,13 @@ impl Serving {
     /// Replaces the peers that serve the same applications; `None`: this one serves alone.
     pub fn set_peers(&self, peers: Option<Arc<ServingPeers>>) {
         let new = peers.map_or(Failover::Alone, Failover::Shared);
-        self.failover.send_if_modified(|failover| std::mem::replace(failover, new.clone()) != new);
+        self.failover.send_if_modified(|failover| {
+            let is_changed = *failover != new;
+            if is_changed {
+                *failover = new;
+            }
+            is_changed
+        });
     }
 
     /// Hands the cursors over, and waits until that is done, at most for `wait`.
