@@ -11,7 +11,6 @@ use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::transport::{Channel, Endpoint, Uri};
-use tower::Service;
 
 /// Sends a request without a body over HTTP/2. Returns the head of the response.
 pub(crate) async fn send_http2_request<S>(
@@ -34,16 +33,10 @@ pub async fn open_channel<S>(endpoint: &Endpoint, connection: S) -> Result<Chann
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let channel = endpoint.connect_with_connector(single_connection(connection)).await;
+    let mut unused = Some(TokioIo::new(connection));
+    let connector = tower::service_fn(move |_: Uri| {
+        std::future::ready(unused.take().ok_or(io::Error::from(io::ErrorKind::NotConnected)))
+    });
+    let channel = endpoint.connect_with_connector(connector).await;
     channel.map_err(|error| format!("HTTP/2 failed: {}", sorcha_text::error_chain(&error)))
-}
-
-/// A connector for a gRPC channel: yields this connection once, and fails every reconnect.
-fn single_connection<S: Send + 'static>(
-    stream: S,
-) -> impl Service<Uri, Response = TokioIo<S>, Error = io::Error, Future: Send> + Send + 'static {
-    let mut stream = Some(TokioIo::new(stream));
-    tower::service_fn(move |_| {
-        std::future::ready(stream.take().ok_or(io::Error::from(io::ErrorKind::NotConnected)))
-    })
 }

@@ -79,7 +79,10 @@ impl SignaturePool {
     /// Encodes and signs a record of this peer.
     pub fn sign_record(&self, record: Record, done: impl FnOnce(SignResult<SignedRecord>) + Send + 'static) {
         self.push(Box::new(move |verifier| {
-            done(verifier.map_or_else(too_busy, |verifier| sign_record(&verifier.tls.current(), record)));
+            done(match verifier {
+                Some(verifier) => sign_record(&verifier.tls.current(), record),
+                None => Err("too many signatures are waiting: try again in a moment".to_owned()),
+            });
         }));
     }
 
@@ -156,10 +159,6 @@ fn share_signature(one: &Verifiable, other: &Verifiable) -> bool {
 fn catch_panic(verify: impl FnOnce() -> Result<(), Verdict>) -> Result<(), Verdict> {
     std::panic::catch_unwind(std::panic::AssertUnwindSafe(verify))
         .unwrap_or_else(|_| Err(Verdict::Forged("the verification of its certificate failed".to_owned())))
-}
-
-fn too_busy<T>() -> Result<T, String> {
-    Err("too many signatures are waiting: try again in a moment".to_owned())
 }
 
 fn sign_message(credentials: &Credentials, message: &[u8]) -> Result<Bytes, String> {
@@ -404,11 +403,8 @@ fn find_signer(
     network: &str,
     at: WallTime,
 ) -> Result<Arc<VerifiedChain>, Verdict> {
-    check_identity(
-        credentials.chains.check_signer(certificate, *digest.as_bytes(), to_timestamp(at)),
-        peer,
-        network,
-    )
+    let chain = credentials.chains.check_signer(certificate, *digest.as_bytes(), to_timestamp(at));
+    check_identity(chain, peer, network)
 }
 
 /// The chain, if it has passed its check and is that of `peer` in `network`.

@@ -1,7 +1,7 @@
 //! A UDP socket for requests to several STUN servers at once. Requests are repeated until they are answered
 //! (RFC 8489 § 6.2.1). An answer counts only with the id of its request and from the expected address.
 
-use std::collections::BTreeMap;
+use std::collections::btree_map::{BTreeMap, Entry};
 use std::convert::Infallible;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -64,18 +64,16 @@ impl StunSocket {
             };
             let Some((id, answer)) = message::parse_answer(&buffer[..length]) else { continue };
             let mut pending = self.pending.lock();
-            let Some(request) = pending.get(&id) else { continue };
-            let result = if source == request.answers_from {
+            let Entry::Occupied(request) = pending.entry(id) else { continue };
+            let result = if source == request.get().answers_from {
                 Ok(answer)
-            } else if source == request.server {
+            } else if source == request.get().server {
                 Err(RequestError::WrongSource)
             } else {
                 continue;
             };
-            if let Some(request) = pending.remove(&id) {
-                // Fails if the request was cancelled.
-                let _ = request.result.send(result);
-            }
+            // Fails if the request was cancelled.
+            let _ = request.remove().result.send(result);
         }
     }
 
