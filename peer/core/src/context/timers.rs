@@ -118,9 +118,10 @@ impl Timers {
         self.0.remove(&timer);
     }
 
-    /// The earliest deadline and its reason.
+    /// The earliest deadline, and the reason of the timer that fires first then.
     pub(crate) fn next(&self) -> Option<(Time, Wake)> {
-        self.0.iter().map(|(timer, at)| (*at, timer.wake())).min()
+        let (timer, at) = self.0.iter().min_by_key(|(_, at)| **at)?;
+        Some((*at, timer.wake()))
     }
 
     /// The timers that are due, each with its deadline.
