@@ -27,8 +27,8 @@ use crate::view::Size;
 /// push gossip misses 2 % of the peers (e^-4), which the periodic exchange repairs within seconds. With 8, a
 /// starting network of 1,000 reads each record eight times.
 const NEWS_FAN_OUT: usize = 4;
-/// Fan-out of the records of leaving peers, which only a new link repairs. With 12 copies six peers in a million
-/// are missed (e^-12; with 8 the soak test found one peer in 150 networks that missed one).
+/// Fan-out of the records of leaving peers, which only a new link repairs. With 12 copies six peers in a
+/// million are missed (e^-12; with 8 the soak test found one peer in 150 networks that missed one).
 const LEAVING_FAN_OUT: usize = 12;
 /// Replaces `LEAVING_FAN_OUT` in a network of several sites. There a peer may have only a few links, all to
 /// peers that have many. With 12 the soak test found one peer in 400 networks that missed a record.
