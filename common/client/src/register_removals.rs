@@ -60,6 +60,14 @@ fn describe_removal(
             sentences
                 .push(format!("{peer} is away. Transactions that it has not sent yet will reach no member."));
         }
+        let uninformed: Vec<&str> =
+            absent.clone().filter(|uri| !named.contains(uri)).map(String::as_str).collect();
+        if ended.contains(&"member") && !uninformed.is_empty() {
+            sentences.push(format!(
+                "{peer} can still get new transactions from the members that are away, until they hear of this: {}.",
+                uninformed.join(", ")
+            ));
+        }
         let awaited: Vec<&String> = match register.pending_removals.iter().find(|it| it.writer == **peer) {
             Some(pending) => pending.awaited_members.iter().chain(&pending.awaited_former_members).collect(),
             None => absent.clone().filter(|uri| uri != peer && ended.contains(&"writer")).collect(),
@@ -145,4 +153,29 @@ fn print_transactions(
         writeln!(console.out, "and {} more, which -o json lists", transactions.len() - ROWS_MAX)?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use sorcha_proto::v1::RegisterHistoryEntry;
+
+    use super::*;
+
+    #[test]
+    fn a_removal_names_the_absent_members_that_go_on_sending() {
+        let members = ["office", "berlin", "paris"].map(|name| format!("spiffe://acme/acme/{name}"));
+        let [office, berlin, paris] = members.clone();
+        let mut register = RegisterInfo {
+            members: members.into(),
+            owners: vec![office.clone()],
+            history: vec![RegisterHistoryEntry { peer: paris.clone(), ..Default::default() }],
+            ..Default::default()
+        };
+        let request =
+            RemoveFromRegisterRequest { peers: vec![paris], role: "member".into(), ..Default::default() };
+        let (_, risks) = describe_removal(&register, &request, &office);
+        assert!(risks.concat().ends_with(&format!("until they hear of this: {berlin}.")), "{risks:?}");
+        register.linked.push(berlin);
+        assert_eq!(describe_removal(&register, &request, &office).1, [""; 0]);
+    }
 }
