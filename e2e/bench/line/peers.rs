@@ -78,6 +78,9 @@ impl System for Peers {
         }
         for register in case.registers.iter().copied().chain(case.has_fresh_orders.then_some(FRESH_REGISTER))
         {
+            if register != PRIVATE_REGISTER {
+                sender.cli(&["register", "create-open", register])?.ok()?;
+            }
             let mut stream = receiver.host.enter(|| TcpStream::connect(API))??;
             // With HTTP/1.0, the response is not chunked.
             let path = format!("/v1/subscribe?register={register}&from=earliest&bodies=none");
