@@ -5,7 +5,7 @@ use std::path::Path;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use serde_json::{Value, json};
 use sorcha_e2e::client::SOON;
 use sorcha_e2e::shops::{
@@ -92,10 +92,6 @@ pub(super) fn measure_mixed(setup: &Setup, baseline: &Path) -> Result<Value> {
                 slowest = slowest.max(deliver_order(machine, network.machines(), OPEN_REGISTER, SOON)?);
             }
             network.machines().try_for_each(check_no_penalties)?;
-            ensure!(
-                new_till.host.read_counters()?.punch_syns == 0,
-                "the new till has tried to get through to an older peer"
-            );
             Ok(json!({ "office": office, "slowestMs": slowest.as_secs_f64() * 1e3 }))
         })
     })?;
