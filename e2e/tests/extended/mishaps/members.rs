@@ -70,6 +70,7 @@ pub(super) fn no_second_issuer_is_promoted(scenario: &mut Scenario<'_>) -> anyho
 pub(super) fn the_wrong_machine_is_removed(scenario: &mut Scenario<'_>) -> anyhow::Result<()> {
     let [office, shop, laptop] = start_machines(scenario, ["office", "shop", "laptop"])?;
     run(&shop, "sudo sorcha-peer promote")?;
+    await_member(&office, "laptop", |member| member["state"] == "connected")?;
     run(&office, "sudo sorcha-peer remove laptop")?;
     let problem = scenario.await_problem(&laptop, "PeerRemoved", "laptop")?;
 
