@@ -9,8 +9,8 @@ use anyhow::Result;
 use serde_json::{Value, json};
 use sorcha_e2e::client::SOON;
 use sorcha_e2e::shops::{
-    Nat, OPEN_REGISTER, Setup, ShopNetwork, await_connected, check_no_penalties, create_private_register,
-    deliver_order,
+    Nat, OPEN_REGISTER, Setup, ShopNetwork, await_connected, check_no_penalties, create_open_register,
+    create_private_register, deliver_order,
 };
 
 use super::cases::{find_largest, run_side_by_side};
@@ -85,6 +85,7 @@ pub(super) fn measure_mixed(setup: &Setup, baseline: &Path) -> Result<Value> {
             let old_shop = &network.tills[1];
             let new_till = &network.tills[2];
             create_private_register(new_till, old_shop)?;
+            network.machines().try_for_each(create_open_register)?;
             sleep(SETTLING_TIME);
 
             let mut slowest = Duration::ZERO;
