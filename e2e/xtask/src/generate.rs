@@ -11,6 +11,7 @@ use anyhow::{Context as _, Result, bail};
 use crate::chart::{template, values};
 use crate::metrics;
 use crate::shell::{Workspace, output, print_error, print_line, run as run_command};
+use crate::test::BASIC_EXAMPLE;
 
 /// Write the generated files that are committed, or check that they are current.
 #[derive(Debug, clap::Args)]
@@ -66,7 +67,9 @@ const AS_PRINTED: MakeText = |text| Ok(text.to_owned());
 /// Builds the programs, writes or checks the files, then the test vectors.
 pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     crate::build_tools::check()?;
-    run_command(&mut workspace.cargo(["build", "--quiet", "--workspace", "--bins"]))?;
+    // With an example, cargo resolves the same features as for the tests, and reuses their build.
+    let build = ["build", "--quiet", "--workspace", "--bins", "--example", BASIC_EXAMPLE];
+    run_command(&mut workspace.cargo(build))?;
     let programs = workspace.target_directory()?.join("debug");
     let print = |command: &&str| {
         let (program, args) = command.split_once(' ').unwrap_or((command, ""));
