@@ -91,13 +91,15 @@ fn unready_applications_leave_their_peers_reachable_and_protected() -> anyhow::R
 fn the_commands_of_the_sidecar_guide_work() -> anyhow::Result<()> {
     let cluster = require!(Cluster::own());
     cluster.install()?;
-    let page = read_source("docs/guides/sidecar.md")?;
+    let page = read_source("docs/operating/applications.md")?;
+    let guide = page.split("\n## ").find(|section| section.starts_with("Run the peer as a sidecar"));
+    let guide = guide.context("the page has no section on sidecars")?;
     let directory = tempfile::tempdir()?;
     let run =
         |line: &str| anyhow::Ok(cluster.shell(directory.path(), line)?.ok().context(line.to_owned())?.text());
     let follow = || {
         // Each fenced block is a file, whose name is in its first line.
-        for part in page.split("```") {
+        for part in guide.split("```") {
             if let Some((name, content)) =
                 part.strip_prefix("yaml\n# ").and_then(|rest| rest.split_once('\n'))
             {

@@ -8,7 +8,7 @@ use super::facts::{Facts, Order, PeerFacts, Period, RECONNECT_MS};
 use super::verdict::{Excuse, RELEASED, Verdict};
 use crate::journal::{Entry, Event, Role};
 
-/// A member starts to rewrite its files within a minute of an erasure (docs/guides/erasure.md).
+/// A member starts to rewrite its files within a minute of an erasure (docs/guides/private-registers.md).
 const REWRITE_MS: u64 = 60_000;
 
 /// When each peer last confirmed the erasure of one transaction.

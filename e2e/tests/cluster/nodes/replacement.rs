@@ -1,4 +1,4 @@
-//! Replaces all nodes in turn as docs/operating/nodes.md says, with local disks, while an application
+//! Replaces all nodes in turn as docs/operating/networks.md says, with local disks, while an application
 //! publishes with `ack=1` and consumes. `SORCHA_STORED_TRANSACTIONS` sets how many transactions each new peer
 //! must copy.
 
@@ -91,7 +91,7 @@ fn replace_all(
 
 /// The commands with which the page replaces the node `n1` under the peer `peers-1` of the network `ledger`.
 fn read_commands() -> anyhow::Result<Vec<String>> {
-    let page = read_source("docs/operating/nodes.md")?;
+    let page = read_source("docs/operating/networks.md")?;
     let section = page.split("\n## ").find(|section| section.starts_with("Replace a node with local disks"));
     let lines = section.context("the page has no section on replacing a node")?.lines();
     Ok(lines.filter_map(|line| line.strip_prefix("    ")).map(str::to_owned).collect())

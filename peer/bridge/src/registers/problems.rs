@@ -1,6 +1,6 @@
 //! The problems of a shared register, each with its next step. They have the form of a peer's problems, with
 //! codes of their own. Users write alerts by these codes, so a code is never renamed;
-//! docs/operating/bridge-problems.md lists them.
+//! docs/guides/sorcha.md lists them.
 //!
 //! A repair can take several commands. A problem names only the next one, and advises deleting dockets only
 //! once they are saved.
@@ -11,9 +11,10 @@ use sorcha_problems::{Command, Problem, Program, Severity};
 use super::agreement::Agreement;
 use crate::network::messages::{Cause, Fork};
 
-const PROBLEMS_PAGE: &str = "docs/operating/bridge-problems.md";
-const FORK_SECTION: &str = "docs/operating/bridge-problems.md#the-register-has-forked";
-const TWO_HOMES_SECTION: &str = "docs/operating/bridge-problems.md#the-register-has-two-homes";
+const REPAIR_SECTION: &str = "docs/guides/sorcha.md#repair-a-shared-register";
+const FORK_SECTION: &str = "docs/guides/sorcha.md#the-register-has-forked";
+const TWO_HOMES_SECTION: &str = "docs/guides/sorcha.md#the-register-has-two-homes";
+const OUTSIDE_SECTION: &str = "docs/guides/sorcha.md#a-transaction-is-outside-the-dockets";
 const ROUTES_SECTION: &str = "docs/guides/sorcha.md#send-every-submission-to-the-bridge";
 
 /// A problem, and what is wrong as the fields `error` and `warnings` of the register's status say it.
@@ -261,7 +262,7 @@ pub(super) fn outside_dockets(id: &str, transaction: &str) -> Finding {
         "Sorcha has stored transaction {transaction} outside the dockets, so no other installation gets it"
     );
     Finding::new("TransactionOutsideDockets", Severity::Warning, id, text).with_step(format!(
-        "Stop using Sorcha's POST /api/actions on this register, and repeat the action: see {PROBLEMS_PAGE}#a-transaction-is-outside-the-dockets."
+        "Stop using Sorcha's POST /api/actions on this register, and repeat the action: see {OUTSIDE_SECTION}."
     ))
 }
 
@@ -269,7 +270,7 @@ pub(super) fn outside_dockets(id: &str, transaction: &str) -> Finding {
 pub(super) fn register_failed(id: &str, error: &str) -> Problem {
     Finding::new("RegisterFailed", Severity::Error, id, error.to_owned())
         .problem
-        .with_step(format!("See {PROBLEMS_PAGE}."))
+        .with_step(format!("See {REPAIR_SECTION}."))
 }
 
 /// An error that all registers have, so that it is listed once.

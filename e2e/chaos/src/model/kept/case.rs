@@ -36,7 +36,8 @@ impl<'a> OrderCase<'a> {
             && attempts.any(|id| calm.listed_id(peer.name, order.register, id) == Some(Listed::WithBody))
     }
 
-    /// Members keep the header of an erased transaction, and new members receive it (docs/guides/erasure.md).
+    /// Members keep the header of an erased transaction, and new members receive it
+    /// (docs/guides/private-registers.md).
     pub(super) fn is_erased_at(&self, peer: &PeerFacts) -> bool {
         self.calm.listed(peer.name, self.order) == Some(Listed::Erased)
             && self.facts.may_be_erased(self.order, self.life.to_ms)
