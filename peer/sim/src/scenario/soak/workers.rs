@@ -55,14 +55,24 @@ fn find_unfinished(world: &World) -> Option<Finding> {
 
 /// Waits until the cursors owe their workers nothing more. Returns what is unfinished at the deadline.
 fn await_processed(world: &mut World) -> Option<Finding> {
-    let until = world.state.now + RECOVERY_MAX;
+    let count_seen = |world: &World| {
+        world.state.checker.as_ref().map_or(0, |checker| checker.holdings.transactions_seen())
+    };
+    let mut expected = count_seen(world);
+    let mut until = world.state.now + RECOVERY_MAX;
     loop {
         let unfinished = find_unfinished(world)?;
+        // A malicious peer may release a transaction at any time, which then waits for its predecessors.
+        if count_seen(world) > expected {
+            expected = count_seen(world);
+            until = world.state.now + RECOVERY_MAX;
+        }
         if world.state.now >= until {
             return Some(unfinished);
         }
         // A failing transaction is parked only if others succeed.
         world.submit_to(0, REGISTERS[0], Bytes::copy_from_slice(&world.state.now.to_le_bytes()), "");
+        expected += 1;
         world.run_until(world.state.now + 2 * SECOND);
         world.watch();
     }
