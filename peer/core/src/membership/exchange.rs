@@ -18,7 +18,7 @@ use crate::context::Context;
 use crate::context::timers::Timer;
 use crate::event::SendPriority;
 use crate::links::Links;
-use crate::message::{Marks, Message};
+use crate::message::{Marks, Message, Missing};
 use crate::types::{LinkId, Time};
 
 /// Rate limit for records (1 KB each) sent in responses: this burst, then one per `RESPONSE_RECORD_INTERVAL`.
@@ -172,8 +172,7 @@ impl Exchange {
         ctx: &mut Context,
     ) {
         if directory.digest() == digest {
-            let nothing = Message::Records { records: Vec::new(), news: false, routed: false };
-            links.send(link, SendPriority::Control, nothing, ctx);
+            links.send(link, SendPriority::Control, Message::records_answer(Vec::new()), ctx);
             return;
         }
         self.note_difference();
@@ -195,15 +194,28 @@ impl Exchange {
         let nothing = missing_remotely.is_empty().then(Vec::new);
         let count = self.take_answer_quota(missing_remotely.len().min(limit), ctx.now.time);
         for records in pack(missing_remotely.into_iter().take(count)).into_iter().chain(nothing) {
-            links.send(
-                link,
-                SendPriority::Control,
-                Message::Records { records, news: false, routed: false },
-                ctx,
-            );
+            links.send(link, SendPriority::Control, Message::records_answer(records), ctx);
         }
         if is_missing_locally {
             self.request_records(link, directory, links, ctx);
+        }
+    }
+
+    /// Tells the remote peer which peers have left the network since the records that it has offered, or has
+    /// reported as missing.
+    pub(crate) fn send_departures(
+        &mut self,
+        link: LinkId,
+        versions: impl Iterator<Item = Missing>,
+        directory: &Directory,
+        links: &mut Links,
+        ctx: &mut Context,
+    ) {
+        let tombstones = &directory.members.tombstones;
+        let departures: Vec<_> = versions.filter_map(|version| tombstones.find_departure(version)).collect();
+        let count = self.take_answer_quota(departures.len(), ctx.now.time);
+        for records in pack(departures.into_iter().take(count).cloned()) {
+            links.send(link, SendPriority::Control, Message::records_answer(records), ctx);
         }
     }
 

@@ -48,7 +48,7 @@ fn list_missed_departures(
         return Vec::new();
     };
     let frames = pack(departures.into_iter().take(DEPARTURES_MAX).cloned());
-    frames.into_iter().map(|records| Message::Records { records, news: false, routed: false }).collect()
+    frames.into_iter().map(Message::records_answer).collect()
 }
 
 /// The messages to send to the remote peer of a new link: the departures that it has missed, a report that it
@@ -70,7 +70,7 @@ pub(super) fn list_notices(
     // to it would reject its records for ever.
     let incarnation = hello.record.as_ref().map_or(hello.incarnation, |signed| signed.record.incarnation);
     if let Some(last) = directory.members.tombstones.find_later_start(peer, incarnation) {
-        notices.push(Message::Records { records: vec![last.clone()], news: false, routed: false });
+        notices.push(Message::records_answer(vec![last.clone()]));
     }
     notices
 }

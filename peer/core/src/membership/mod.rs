@@ -408,6 +408,7 @@ impl Membership {
         links: &mut Links,
         ctx: &mut Context,
     ) {
+        self.exchange.send_departures(link, peers.iter().copied(), &self.directory, links, ctx);
         let unknown = self.apply_missing(peers, links, ctx);
         if !unknown.is_empty() {
             links.send(link, SendPriority::Control, Message::Missed { peers: unknown }, ctx);

@@ -95,6 +95,14 @@ impl Tombstones {
         self.all.get(peer)?.forgotten()
     }
 
+    /// The last record of a peer that has left after it signed this version of its record.
+    pub(super) fn find_departure(&self, version: Missing) -> Option<&Arc<SignedRecord>> {
+        let last = &self.all.get(&version.peer)?.last;
+        let is_later =
+            (last.record.incarnation, last.record.sequence) > (version.incarnation, version.sequence);
+        (last.record.leaving && is_later).then_some(last)
+    }
+
     /// When a peer was forgotten; `None` if it has no tombstone, or has left.
     pub(super) fn forgotten_at(&self, peer: &PeerId) -> Option<Time> {
         self.all.get(peer).filter(|tombstone| tombstone.forgotten().is_some()).map(|tombstone| tombstone.at)

@@ -232,6 +232,11 @@ pub enum Message {
 }
 
 impl Message {
+    /// Records for the receiver alone, as opposed to gossip.
+    pub(crate) fn records_answer(records: Vec<Arc<SignedRecord>>) -> Self {
+        Self::Records { records, news: false, routed: false }
+    }
+
     /// The body or chunk that this message carries, if any.
     pub fn payload(&self) -> Option<&Payload> {
         match self {

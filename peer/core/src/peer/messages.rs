@@ -7,7 +7,7 @@ use crate::event::{EvidenceKind, SendPriority};
 use crate::links::budget::Lane;
 use crate::links::handshake;
 use crate::membership::{ReceivedRecord, RecordSource, RecordsRequest};
-use crate::message::{Frame, Message};
+use crate::message::{Frame, Message, Missing};
 use crate::sync::note_served;
 use crate::traversal::Topology;
 use crate::types::{LinkId, PeerId, Time};
@@ -77,6 +77,8 @@ fn dispatch(local: &mut Peer, link: LinkId, peer: PeerId, sequence: u64, message
         }
         Message::Records { records, news, routed } => {
             let source = RecordSource::of(news, routed);
+            let offered = records.iter().map(|signed| Missing::from(&**signed));
+            membership.exchange.send_departures(link, offered, &membership.directory, links, ctx);
             for record in records {
                 if let Some(session) = links.get_mut(link) {
                     note_draining(&record, session, membership);

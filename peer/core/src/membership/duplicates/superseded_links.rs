@@ -71,7 +71,7 @@ impl SupersededLinks {
     ) {
         let Some(peer) = links.get(link).map(|session| session.peer.id) else { return };
         if let Some(known) = directory.members.get(&peer).map(|member| member.record.clone()) {
-            let record = Message::Records { records: vec![known], news: false, routed: false };
+            let record = Message::records_answer(vec![known]);
             links.send(link, SendPriority::Control, record, ctx);
         }
         // With a long measured round trip, the link would outlive a dead process for so long that the

@@ -453,6 +453,21 @@ fn a_peer_that_was_off_learns_which_peer_has_left_meanwhile() {
 }
 
 #[test]
+fn a_linked_peer_that_missed_the_gossip_learns_which_peer_has_left() {
+    let mut network = linked(4);
+    network.probe.tamper = Some(Box::new(|_, to, frame| {
+        if let Message::Records { records, news: true, .. } = &mut frame.message {
+            records.retain(|signed| to != 3 || !signed.record.leaving);
+        }
+        true
+    }));
+    network.input(2, Input::Shutdown { leaving: true });
+    network.run_for(2 * SECOND);
+    network.kill(2);
+    network.run_until(60 * SECOND, "it learns of it", |network| knows_of_departure(network, 3));
+}
+
+#[test]
 fn the_other_side_of_a_partition_learns_that_a_forgotten_peer_has_left() {
     let mut network = linked(5);
     network.probe.cut = [(0, 3), (0, 4), (1, 3), (1, 4), (2, 3), (2, 4)].into();
