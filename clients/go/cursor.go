@@ -46,6 +46,22 @@ func (client *Client) MoveCursor(ctx context.Context, name, to string) (Cursor, 
 	return client.requestCursor(ctx, http.MethodPost, cursorPath(name)+"/move?to="+url.QueryEscape(to))
 }
 
+// DeleteCursor deletes a cursor and ends its consumers, or returns a *RefusedError with the status 404 if there is none.
+func (client *Client) DeleteCursor(ctx context.Context, name string) error {
+	ctx, end := client.calls.begin(ctx)
+	defer end()
+	connection := client.acquire()
+	defer client.release(connection)
+	connection.leaveLonePeer(ctx, nil)
+	return connection.retry(ctx, defaultPatience, func() error {
+		empty, err := connection.send(ctx, request{method: http.MethodDelete, path: cursorPath(name)})
+		if err != nil {
+			return err
+		}
+		return empty.Close()
+	})
+}
+
 func (client *Client) requestCursor(ctx context.Context, method, path string) (Cursor, error) {
 	ctx, end := client.calls.begin(ctx)
 	defer end()

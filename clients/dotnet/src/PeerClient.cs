@@ -166,6 +166,27 @@ public sealed class PeerClient : IDisposable
     public Task<CursorInfo> MoveCursorAsync(string cursor, DateTimeOffset to, CancellationToken cancellationToken = default) =>
         MoveCursorAsync(cursor, FormattableString.Invariant($"{to.UtcDateTime:yyyy-MM-dd'T'HH:mm:ss.fff'Z'}"), cancellationToken);
 
+    /// <summary>Deletes a cursor, and ends its consumers.</summary>
+    /// <exception cref="RefusedException">With the status 404: there is no such cursor.</exception>
+    public Task DeleteCursorAsync(string cursor, CancellationToken cancellationToken = default) =>
+        CallCursorAsync(cursor, calls => calls.DeleteAsync(), cancellationToken);
+
+    /// <summary>
+    /// Creates a private register whose only member and owner is the peer, and returns its full name. It needs the administrator's rights,
+    /// which every caller of <c>sorcha-peer dev</c> has.
+    /// </summary>
+    public async Task<string> CreateRegisterAsync(string name, CancellationToken cancellationToken = default)
+    {
+        using var call = BeginCall(cancellationToken);
+        using var connection = new Connection(endpoint);
+        Task<RegisterName> CreateAsync()
+        {
+            var body = Source.FromJson(new RegisterName(name), Answers.Default.RegisterName);
+            return connection.CallAsync(new Request(HttpMethod.Post, "/v1/registers", Body: body), Answers.Default.RegisterName, call.Token);
+        }
+        return (await connection.RetryAsync(Route.FailoverPeriod, CreateAsync, call.Token).ConfigureAwait(false)).Name;
+    }
+
     /// <summary>
     /// Deletes a cursor's old records of processed transactions from the database, and returns their number. Call this daily.
     /// A record stays while the peer has its transaction, and for at least <paramref name="olderThan"/> after the first call that sees it.

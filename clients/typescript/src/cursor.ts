@@ -1,4 +1,4 @@
-/** Reads and moves a cursor. */
+/** Reads, moves and deletes a cursor. */
 
 import { type CallOptions, type Connection, PATIENCE_MS } from "./connection.js";
 import type { Request } from "./exchange.js";
@@ -43,6 +43,18 @@ export async function moveCursor(
   const query = new URLSearchParams({ to: to instanceof Date ? to.toISOString() : to });
   const path = `${cursorPath(name)}/move?${query}`;
   return toInfo(await callCursor(connection, "name", { method: "POST", path }, options));
+}
+
+export async function deleteCursor(
+  connection: Connection,
+  name: string,
+  { patienceMs = PATIENCE_MS, signal }: CallOptions,
+): Promise<void> {
+  await connection.preferLinkedPeer();
+  const request: Request = { method: "DELETE", path: cursorPath(name), signal };
+  const answer = await connection.retry({ patienceMs, signal }, () => connection.send(request));
+  // The connection is free again once the empty body is read.
+  await answer.text();
 }
 
 /** Sends a request about a cursor until a peer answers. */

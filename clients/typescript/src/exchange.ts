@@ -14,7 +14,7 @@ const PART_BYTES = 64 * 1024;
 const REDIRECTS_MAX = 20;
 
 export interface Request {
-  method: "GET" | "POST";
+  method: "GET" | "POST" | "DELETE";
   path: string;
   headers?: Record<string, string>;
   body?: Uint8Array | ReadableStream<Uint8Array>;

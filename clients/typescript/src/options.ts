@@ -45,6 +45,8 @@ const VALID = {
   batches: { size: 0, ...SUBSCRIBE } satisfies Names<BatchesOptions>,
   cursor: CALL,
   moveCursor: CALL,
+  deleteCursor: CALL,
+  createRegister: CALL,
   prune: CALL,
 };
 

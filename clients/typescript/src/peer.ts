@@ -3,7 +3,7 @@
 import type { CallOptions, Connection } from "./connection.js";
 import { type ConsumeOptions, Dispatcher } from "./consume.js";
 import type { Content } from "./content.js";
-import { type CursorInfo, moveCursor, readCursor } from "./cursor.js";
+import { type CursorInfo, deleteCursor, moveCursor, readCursor } from "./cursor.js";
 import { BATCH_SIZE, type SubscribeOptions } from "./cursor-client.js";
 import { Database, type DatabaseSource } from "./database.js";
 import { DEFAULT_ADDRESS, Endpoint, type PeerOptions } from "./endpoint.js";
@@ -13,6 +13,7 @@ import { type BatchesOptions, checkOptions } from "./options.js";
 import { Pool } from "./pool.js";
 import { prune } from "./prune.js";
 import type { Receipt } from "./receipt.js";
+import { createRegister } from "./register.js";
 import { combineSignals, delayAbort } from "./signals.js";
 import { type AckOptions, type Submission, type SubmitOptions, submit, toDraft } from "./submission.js";
 import { type SubmissionResult, submitMany } from "./submit-many.js";
@@ -128,6 +129,23 @@ export class Peer {
     return this.#call(this.#cursorPool, options, (connection, linked) =>
       moveCursor(connection, name, to, linked),
     );
+  }
+
+  /** Deletes a cursor, and ends its consumers. Throws `Refused` with the status 404 if there is none. */
+  async deleteCursor(name: string, options: CallOptions = {}): Promise<void> {
+    checkOptions("deleteCursor", options);
+    return this.#call(this.#cursorPool, options, (connection, linked) =>
+      deleteCursor(connection, name, linked),
+    );
+  }
+
+  /**
+   * Creates a private register whose only member and owner is the peer, and returns its full name. It needs the
+   * administrator's rights, which every caller of `sorcha-peer dev` has.
+   */
+  async createRegister(name: string, options: CallOptions = {}): Promise<string> {
+    checkOptions("createRegister", options);
+    return this.#call(this.#pool, options, (connection, linked) => createRegister(connection, name, linked));
   }
 
   /**

@@ -11,6 +11,16 @@ internal sealed class CursorCalls(Connection connection, string cursor, Cancella
 
     public Task<CursorInfo> MoveAsync(string to) => ReadInfoAsync(HttpMethod.Post, $"/move?to={Uri.EscapeDataString(to)}");
 
+    /// <summary>Returns true, because the pool needs a result.</summary>
+    public async Task<bool> DeleteAsync()
+    {
+        await connection.PreferLinkedPeerAsync(cancellation).ConfigureAwait(false);
+        var request = new Request(HttpMethod.Delete, FormatPath(cursor));
+        using var empty = await connection.RetryAsync(Route.FailoverPeriod, () => connection.SendAsync(request, cancellation), cancellation)
+            .ConfigureAwait(false);
+        return true;
+    }
+
     /// <summary>The answer has the stored name and the duplicate window. The request changes neither the cursor nor its filter.</summary>
     public Task<Taken> TakeNothingAsync() => CallAsync(HttpMethod.Post, "/take?max=0", Answers.Default.Taken);
 

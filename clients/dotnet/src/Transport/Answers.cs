@@ -36,6 +36,8 @@ internal sealed record CursorState(
     [property: JsonRequired] string Name, ulong Position, long Behind, int Retrying, int Parked, bool Gap, bool Subscribed, string? ServedBy,
     string? Stuck);
 
+internal sealed record RegisterName([property: JsonRequired] string Name);
+
 internal sealed record StoredTransaction(string Id, long PublishedUnixMs);
 
 internal sealed record StoredPage([property: JsonRequired] StoredTransaction[] Transactions, ulong Next, ulong Head);
@@ -71,6 +73,7 @@ internal sealed record TakenEvent(
 [JsonSerializable(typeof(IdList))]
 [JsonSerializable(typeof(HolderCounts))]
 [JsonSerializable(typeof(CursorState))]
+[JsonSerializable(typeof(RegisterName))]
 [JsonSerializable(typeof(StoredPage))]
 [JsonSerializable(typeof(Taken))]
 [JsonSerializable(typeof(BegunBatches))]

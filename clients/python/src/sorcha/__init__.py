@@ -9,11 +9,13 @@ from sorcha.notices import Erasure, Gap, Missed
 from sorcha.peer import Peer
 from sorcha.receipt import Pending, Receipt
 from sorcha.submission import Submission
+from sorcha.tail import AsyncTail, Tail
 from sorcha.transaction import Batch, Transaction
 
 __all__ = [
     "AsyncFetchedBatch",
     "AsyncPeer",
+    "AsyncTail",
     "Batch",
     "CertificateError",
     "Closed",
@@ -28,6 +30,7 @@ __all__ = [
     "Receipt",
     "Refused",
     "Submission",
+    "Tail",
     "Transaction",
     "Unavailable",
     "UsageError",

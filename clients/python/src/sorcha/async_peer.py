@@ -9,7 +9,7 @@ from typing import Any, Self
 from sorcha.client import Client
 from sorcha.consume import WorkerGroup
 from sorcha.consumer import NOT_GIVEN, Names, Options, Selection
-from sorcha.cursor import CursorInfo, move_cursor, read_cursor
+from sorcha.cursor import CursorInfo, delete_cursor, move_cursor, read_cursor
 from sorcha.duration import Duration, to_seconds
 from sorcha.endpoint import Settings
 from sorcha.errors import Closed
@@ -19,10 +19,12 @@ from sorcha.pool import Pool
 from sorcha.prune import prune
 from sorcha.publisher import SubmitOptions, submit_many
 from sorcha.receipt import Receipt
+from sorcha.registers import create_register
 from sorcha.runtime import Stop
 from sorcha.runtime_asyncio import AsyncioRuntime
 from sorcha.submission import Content, Key, Submission, Upload
 from sorcha.submit_queue import SubmitQueue
+from sorcha.tail import AsyncTail, StreamReader
 from sorcha.transaction import Transaction
 
 # A handler that closes its client must not wait for itself.
@@ -183,6 +185,20 @@ class AsyncPeer(Client):
 
         return AsyncFetch(fetch_batch())
 
+    def tail(
+        self,
+        register: Names = NOT_GIVEN,
+        *,
+        register_patterns: Names = NOT_GIVEN,
+        start: str = "earliest",
+        follow: bool = True,
+        timeout: Duration | None = None,
+    ) -> AsyncTail:
+        """See `Peer.tail`. Write `async with peer.tail(...) as transactions`, and `async for`."""
+        selection = Selection(register, register_patterns)
+        seconds = None if timeout is None else to_seconds(timeout)
+        return AsyncTail(StreamReader(self._pool, selection, start, follow, seconds))
+
     async def cursor(self, name: str, *, patience: Duration = 60) -> CursorInfo:
         """The state of a cursor, such as its lag in `behind`."""
         return await read_cursor(self._pool, name, patience)
@@ -190,6 +206,14 @@ class AsyncPeer(Client):
     async def move_cursor(self, name: str, to: str | datetime.datetime, *, patience: Duration = 60) -> CursorInfo:
         """Moves a cursor to `earliest`, `latest` or a time. A database still skips what it has recorded."""
         return await move_cursor(self._pool, name, to, patience)
+
+    async def delete_cursor(self, name: str, *, patience: Duration = 60) -> None:
+        """Deletes a cursor, and ends its consumers. Raises `Refused` with the status 404 if there is none."""
+        await delete_cursor(self._pool, name, patience)
+
+    async def create_register(self, name: str, *, patience: Duration = 60) -> str:
+        """See `Peer.create_register`."""
+        return await create_register(self._pool, name, patience)
 
     async def prune(self, database: object, cursor: str, older_than: Duration, *, patience: Duration = 60) -> int:
         """See `Peer.prune`. Do not give it the connection that a running `consume` uses."""

@@ -1,4 +1,4 @@
-"""Reads and moves a cursor."""
+"""Reads, moves and deletes a cursor."""
 
 import contextlib
 import datetime
@@ -52,6 +52,11 @@ async def move_cursor(pool: Pool, name: str, to: str | datetime.datetime, patien
     if not isinstance(to, str):
         raise TypeError(f"a cursor cannot move to {to!r}: give 'earliest', 'latest' or a datetime")
     return _parse(await request_json(pool, f"POST {cursor_path(name)}/move?to={quote(to)}", "name", patience))
+
+
+async def delete_cursor(pool: Pool, name: str, patience: Duration) -> None:
+    with contextlib.closing(pool.connect()) as connection:
+        await connection.retry(to_seconds(patience), lambda: connection.send(f"DELETE {cursor_path(name)}"))
 
 
 def _parse(answer: dict[str, Any]) -> CursorInfo:

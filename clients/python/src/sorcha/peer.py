@@ -11,7 +11,7 @@ from typing import Any, Self
 from sorcha.client import Client
 from sorcha.consume import WorkerGroup
 from sorcha.consumer import NOT_GIVEN, Names, Options, Selection
-from sorcha.cursor import CursorInfo, move_cursor, read_cursor
+from sorcha.cursor import CursorInfo, delete_cursor, move_cursor, read_cursor
 from sorcha.duration import Duration, to_seconds
 from sorcha.endpoint import DEFAULT_ADDRESS, Settings
 from sorcha.fetch import FetchedBatch, fetch
@@ -21,10 +21,12 @@ from sorcha.pool import Pool
 from sorcha.prune import prune
 from sorcha.publisher import SubmitOptions, send_uploads, submit_many
 from sorcha.receipt import Receipt
+from sorcha.registers import create_register
 from sorcha.runtime import Stop, run_blocking
 from sorcha.runtime_blocking import BlockingRuntime
 from sorcha.submission import Content, Key, Submission, Upload
 from sorcha.subscription import Subscription
+from sorcha.tail import StreamReader, Tail
 from sorcha.transaction import Batch, Transaction
 
 __all__ = ["DEFAULT_ADDRESS", "Peer"]
@@ -208,6 +210,25 @@ class Peer(Client):
         self._check_open()
         return FetchedBatch(*run_blocking(fetch(self._pool, options, to_seconds(timeout), preloads=False)))
 
+    def tail(
+        self,
+        register: Names = NOT_GIVEN,
+        *,
+        register_patterns: Names = NOT_GIVEN,
+        start: str = "earliest",
+        follow: bool = True,
+        timeout: Duration | None = None,
+    ) -> Tail:
+        """Reads transactions without a cursor, so the peer remembers nothing. Use it in a `with` block.
+
+        `start="latest"` gives what arrives after the block has begun. Without `follow`, the loop ends after the stored
+        transactions. `timeout` limits the whole block: the loop then raises `TimeoutError`. It raises `Unavailable` if
+        the peer stops, and `Missed` at a gap. To continue after an outage, use a cursor instead.
+        """
+        selection = Selection(register, register_patterns)
+        seconds = None if timeout is None else to_seconds(timeout)
+        return Tail(StreamReader(self._pool, selection, start, follow, seconds))
+
     def cursor(self, name: str, *, patience: Duration = 60) -> CursorInfo:
         """The state of a cursor, such as its lag in `behind`."""
         return run_blocking(read_cursor(self._pool, name, patience))
@@ -215,6 +236,17 @@ class Peer(Client):
     def move_cursor(self, name: str, to: str | datetime.datetime, *, patience: Duration = 60) -> CursorInfo:
         """Moves a cursor to `earliest`, `latest` or a time. A database still skips what it has recorded."""
         return run_blocking(move_cursor(self._pool, name, to, patience))
+
+    def delete_cursor(self, name: str, *, patience: Duration = 60) -> None:
+        """Deletes a cursor, and ends its consumers. Raises `Refused` with the status 404 if there is none."""
+        run_blocking(delete_cursor(self._pool, name, patience))
+
+    def create_register(self, name: str, *, patience: Duration = 60) -> str:
+        """Creates a private register whose only member and owner is the peer, and returns its full name.
+
+        It needs the administrator's rights, which every caller of `sorcha-peer dev` has.
+        """
+        return run_blocking(create_register(self._pool, name, patience))
 
     def prune(self, database: object, cursor: str, older_than: Duration, *, patience: Duration = 60) -> int:
         """Deletes old records of `consume` and `once`, and returns the number of their transactions.
