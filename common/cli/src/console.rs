@@ -210,7 +210,7 @@ impl<'a> Console<'a> {
             Format::Yaml => serde_saphyr::to_string(value)
                 .map_err(|error| Failure::Failed(format!("cannot write the answer as YAML: {error}")))?,
             Format::Json | Format::Table => serde_json::to_string_pretty(value)
-                .map(|json| json + "\n")
+                .map(|json| crate::escape::json(&json) + "\n")
                 .map_err(|error| Failure::Failed(format!("cannot write the answer as JSON: {error}")))?,
         };
         self.print(&text)
@@ -222,7 +222,7 @@ impl<'a> Console<'a> {
             writeln!(self.out, "---")?;
             return self.value(format, value);
         }
-        self.print(&(serde_json::to_string(value).expect("text and numbers") + "\n"))
+        self.print(&(crate::escape::json(&serde_json::to_string(value).expect("text and numbers")) + "\n"))
     }
 
     /// Prints each name with its value, which begins in column `width`. Empty values are left out.

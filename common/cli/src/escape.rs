@@ -17,6 +17,23 @@ pub fn lines(from: &str) -> String {
     from.split('\n').map(text).collect::<Vec<_>>().join("\n")
 }
 
+/// Escapes what JSON allows in a string but a terminal would obey. The value stays the same.
+pub fn json(from: &str) -> String {
+    let mut into = String::with_capacity(from.len());
+    for c in from.chars() {
+        // Other control characters are escaped already, or lie between the values.
+        if c >= '\u{7f}' && (c.is_control() || is_invisible(c)) {
+            for unit in c.encode_utf16(&mut [0; 2]) {
+                // Writing to a string does not fail.
+                let _ = write!(into, "\\u{unit:04x}");
+            }
+        } else {
+            into.push(c);
+        }
+    }
+    into
+}
+
 /// The first `chars_max` characters of a body, escaped, with invalid UTF-8 as `\xff`.
 pub fn preview(body: &[u8], chars_max: usize) -> String {
     // No character is longer than 4 bytes.
@@ -78,6 +95,14 @@ mod tests {
         check("abc\u{202e}cba".as_bytes(), "abc\\u{202e}cba");
         check(b"\xff\xfe\x00", "\\xff\\xfe\\u{0}");
         check(b"", "");
+    }
+
+    #[test]
+    fn json_keeps_its_value_without_control_characters() {
+        let value = serde_json::json!({ "größe": "\u{1b}\u{9b}31m\u{200f}\u{e0041}" });
+        let escaped = json(&format!("{value:#}"));
+        assert_eq!(escaped, "{\n  \"größe\": \"\\u001b\\u009b31m\\u200f\\udb40\\udc41\"\n}");
+        assert_eq!(serde_json::from_str::<serde_json::Value>(&escaped).unwrap(), value);
     }
 
     #[test]

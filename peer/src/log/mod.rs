@@ -9,6 +9,7 @@ use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use sorcha_cli::escape;
 use sorcha_config::LogFormat;
 use tracing::level_filters::LevelFilter;
 use tracing::{Event, Metadata, Subscriber};
@@ -91,7 +92,7 @@ fn build_subscriber(
 }
 
 /// Replaces the module path in a formatted line with its public target. The target of an event itself is
-/// fixed at compile time.
+/// fixed at compile time. Also escapes what a terminal would obey, because messages quote names from outside.
 struct PublicTargetFormat<F> {
     inner: F,
     format: LogFormat,
@@ -117,7 +118,11 @@ where
             LogFormat::Json => format!(r#""target":"{target}""#),
         };
         let module = event.metadata().target();
-        writer.write_str(&line.replacen(&in_line(module), &in_line(&public_target(module)), 1))
+        let line = line.replacen(&in_line(module), &in_line(&public_target(module)), 1);
+        writer.write_str(&match self.format {
+            LogFormat::Text => escape::lines(&line),
+            LogFormat::Json => escape::json(&line),
+        })
     }
 }
 
@@ -145,6 +150,7 @@ mod tests {
             tracing::debug!(target: "sorcha_peer_node::driver::effects", "read");
             tracing::info!(target: "sorcha_peer_node::telemetry::event_log", "linked");
             tracing::warn!(target: "h2::proto", "reset");
+            tracing::trace!(target: "quoting", "a\u{200f}b");
             tracing::info!(target: "lsm_tree::tree::ingest", "ingested");
         });
         let mut text = String::new();
@@ -168,6 +174,12 @@ mod tests {
             let messages: Vec<&str> = text.lines().filter_map(|line| line.rsplit(' ').next()).collect();
             assert_eq!(messages.join(" "), expected, "{filter}");
         }
+    }
+
+    #[test]
+    fn a_direction_mark_is_escaped() {
+        assert!(log_samples("quoting=trace", LogFormat::Text).ends_with("a\\u{200f}b\n"));
+        assert!(log_samples("quoting=trace", LogFormat::Json).contains("a\\u200fb"));
     }
 
     #[test]
