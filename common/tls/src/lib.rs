@@ -5,6 +5,8 @@
 //! of the remote peer. Session resumption is off: a resumed TLS 1.3 session skips the check of the
 //! certificate.
 
+pub mod web;
+
 use std::fmt;
 use std::io;
 use std::sync::Arc;

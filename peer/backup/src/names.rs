@@ -247,6 +247,24 @@ impl fmt::Display for ObjectName {
     }
 }
 
+/// Whether a writer may have created the folder at this path, which does not end with a slash.
+pub(crate) fn is_own_folder(path: &str) -> bool {
+    let mut parts = path.split('/');
+    parts.next().is_some_and(|top| FOLDERS.contains(&top))
+        && parts.next().is_none_or(|series| SeriesName::parse(series).is_some())
+        && parts.next().is_none_or(|folder| object_folders().any(|known| known == folder))
+        && parts.next().is_none()
+}
+
+/// Whether this is the last part of an object's path.
+pub(crate) fn is_object_file(name: &str) -> bool {
+    object_folders().any(|folder| ObjectName::parse(folder, name).is_some())
+}
+
+fn object_folders() -> impl Iterator<Item = &'static str> {
+    ["packs", "partial"].into_iter().chain(RecordKind::ALL.map(RecordKind::folder))
+}
+
 /// The series and the object at a path; `None` for anything that a writer has not named.
 pub(crate) fn parse_path(path: &str) -> Option<(SeriesName, ObjectName)> {
     let [_, series, folder, file] = path.split('/').collect::<Vec<_>>()[..] else { return None };

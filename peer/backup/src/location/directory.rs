@@ -1,7 +1,7 @@
 //! A backup in a directory. An object is written to `unfinished/`, synced, and renamed.
 //!
 //! What root creates gets the owner of the folder around it, so that one run under `sudo` does not shut that
-//! user's writer out.
+//! user's writer out. Files and folders that other programs have left are neither opened nor deleted.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Read as _, Write as _};
@@ -17,11 +17,10 @@ use sorcha_pki::files::inherit_owner;
 
 use super::storage::{Deletion, Refusal, Storage, Version, VersionList};
 use super::volumes;
+use crate::names::{is_object_file, is_own_folder};
 
 /// Each file in it is locked by the writer that works on it.
 const UNFINISHED_FOLDER: &str = "unfinished";
-/// Folders that hold no objects. Only root may read the second, which is at the top of many volumes.
-const UNLISTED_FOLDERS: [&str; 2] = [UNFINISHED_FOLDER, "lost+found"];
 /// Bodies are not for all users of the machine.
 const FOLDER_MODE: u32 = 0o770;
 const FILE_MODE: u32 = 0o640;
@@ -55,6 +54,12 @@ fn create_folder(folder: &Path) -> io::Result<()> {
             File::open(folder.join(".."))?.sync_all()
         }
     }
+}
+
+/// Whether a file has the name of an object, followed by the id of a writer's process.
+fn is_unfinished_object(name: &str) -> bool {
+    name.rsplit_once('.')
+        .is_some_and(|(object, process)| is_object_file(object) && process.parse::<u32>().is_ok())
 }
 
 fn describe_file(path: String, metadata: &fs::Metadata) -> Version {
@@ -103,8 +108,11 @@ impl Directory {
 
     fn remove_unfinished_files(&self) -> io::Result<()> {
         for entry in if_found(fs::read_dir(self.root.join(UNFINISHED_FOLDER)))?.into_iter().flatten() {
-            let path = entry?.path();
-            if if_found(File::options().write(true).open(&path))?.is_some_and(|file| file.try_lock().is_ok())
+            let entry = entry?;
+            let path = entry.path();
+            if is_unfinished_object(&entry.file_name().to_string_lossy())
+                && if_found(File::options().write(true).open(&path))?
+                    .is_some_and(|file| file.try_lock().is_ok())
             {
                 if_found(fs::remove_file(path))?;
             }
@@ -127,7 +135,7 @@ impl Directory {
                 let path = format!("{folder}{}", entry.file_name().to_string_lossy());
                 match if_found(entry.metadata())? {
                     Some(metadata) if !metadata.is_dir() => files.push(describe_file(path, &metadata)),
-                    Some(_) if !UNLISTED_FOLDERS.contains(&path.as_str()) => folders.push(path + "/"),
+                    Some(_) if is_own_folder(&path) => folders.push(path + "/"),
                     _ => {}
                 }
             }

@@ -13,6 +13,7 @@ const QUOTED_CHARACTERS_MAX: usize = 400;
 /// The codes with which a server refuses the keys themselves.
 const CREDENTIAL_CODES: [&str; 4] =
     ["InvalidAccessKeyId", "SignatureDoesNotMatch", "InvalidToken", "ExpiredToken"];
+const NAMING_ROOT: &str = "name its root in AWS_CA_BUNDLE, or put it beside the credentials as ca.crt";
 
 fn quote(text: &str) -> String {
     text.trim().chars().take_while(|letter| !letter.is_control()).take(QUOTED_CHARACTERS_MAX).collect()
@@ -117,6 +118,11 @@ pub(super) enum RequestError {
     Redirect(Redirect),
     /// No valid response has arrived, for this cause.
     Transport(String),
+    /// The server's certificate is refused.
+    Certificate {
+        cause: String,
+        advice: &'static str,
+    },
     /// The request for a role's temporary keys has failed.
     Role(Box<Self>),
 }
@@ -135,7 +141,13 @@ impl RequestError {
             if let Some(redirect) = cause.downcast_ref::<Redirect>() {
                 return Self::Redirect(redirect.clone());
             }
-            let Some(source) = cause.source() else { return Self::Transport(quote(&cause.to_string())) };
+            let Some(source) = cause.source() else {
+                let cause = quote(&cause.to_string());
+                return match sorcha_tls::web::advise(&error, NAMING_ROOT) {
+                    Some(advice) => Self::Certificate { cause, advice },
+                    None => Self::Transport(cause),
+                };
+            };
             cause = source;
         }
     }
@@ -166,12 +178,10 @@ impl ErrorContext {
             )),
             RequestError::Redirect(_) => Failure::Refused(self.describe_wrong_region()),
             RequestError::Transport(cause) => {
-                let advice = if cause.contains("certificate") {
-                    ": name its root in AWS_CA_BUNDLE, or put it beside the credentials as ca.crt"
-                } else {
-                    ""
-                };
-                Failure::Unreachable(format!("{server} does not answer as an S3 server ({cause}){advice}"))
+                Failure::Unreachable(format!("{server} does not answer as an S3 server ({cause})"))
+            }
+            RequestError::Certificate { cause, advice } => {
+                Failure::Unreachable(format!("{server} is not trusted ({cause}): {advice}"))
             }
             RequestError::Role(error) => self.explain_role(error),
         }
@@ -194,6 +204,7 @@ impl ErrorContext {
             RequestError::Transport(cause) => {
                 Failure::Unreachable(describe(cause, "check the token file and AWS_ENDPOINT_URL_STS"))
             }
+            RequestError::Certificate { cause, advice } => Failure::Unreachable(describe(cause, advice)),
             _ => Failure::Unreachable(describe("the token service redirects", "set AWS_ENDPOINT_URL_STS")),
         }
     }

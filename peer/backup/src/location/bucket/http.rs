@@ -1,5 +1,7 @@
 //! The HTTP client through which `object_store` reaches a server: hyper, with the roots of the machine.
 
+use std::error::Error as _;
+use std::io;
 use std::path::Path;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -11,38 +13,35 @@ use http_body_util::BodyExt as _;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector as TcpConnector;
-use hyper_util::rt::{TokioExecutor, TokioTimer};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody, HttpResponse,
     HttpService,
 };
-use rustls::{ClientConfig, RootCertStore};
+use rustls_pki_types::CertificateDer;
 use sorcha_cli::Failure;
-use tokio::time::timeout;
+use tokio::net::TcpStream;
+use tower::util::MapResponse;
 
 use super::error::Redirect;
 use super::retry::Retrier;
+use super::watched::{SILENCE_MAX, WatchedTcp, watch};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a server may be silent. Guess.
-const SILENCE_MAX: Duration = Duration::from_secs(20);
-/// An upload gets a further second for each so many bytes. Guess: a line of 1 Mbit/s that four uploads share.
-const UPLOAD_BYTES_PER_SECOND_MIN: usize = 32 * 1024;
 /// Bytes of a response: above the largest pack.
 const RESPONSE_BYTES_MAX: usize = 2 * sorcha_proto::BACKUP_MESSAGE_BYTES_MAX;
 
 /// Loaded once, because the backup writer opens the bucket again for each run.
-static MACHINE_ROOTS: LazyLock<RootCertStore> = LazyLock::new(|| {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    roots
-});
+static MACHINE_ROOTS: LazyLock<Vec<CertificateDer<'static>>> =
+    LazyLock::new(|| rustls_native_certs::load_native_certs().certs);
+
+type WatchedConnector = MapResponse<TcpConnector, fn(TokioIo<TcpStream>) -> WatchedTcp>;
 
 /// A pool of connections that retries its requests.
 #[derive(Debug, Clone)]
 pub(super) struct Http {
-    client: Client<HttpsConnector<TcpConnector>, HttpRequestBody>,
+    client: Client<HttpsConnector<WatchedConnector>, HttpRequestBody>,
     retrier: Arc<Retrier>,
 }
 
@@ -54,14 +53,9 @@ impl Http {
             let pem = sorcha_text::file::read_bytes(file).map_err(Failure::usage)?;
             let further = sorcha_pki::bundle_from_pem(&pem)
                 .map_err(|error| Failure::Usage(format!("{}: {error}", file.display())))?;
-            roots.add_parsable_certificates(further.into_iter().map(Into::into));
+            roots.extend(further.into_iter().map(Into::into));
         }
-        let tls = ClientConfig::builder_with_provider(Arc::new(sorcha_tls::crypto_provider()));
-        let tls = tls
-            .with_safe_default_protocol_versions()
-            .map_err(Failure::failed)?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
+        let tls = sorcha_tls::web::client_config(roots).map_err(Failure::failed)?;
         let mut tcp = TcpConnector::new();
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
@@ -70,7 +64,7 @@ impl Http {
             .with_tls_config(tls)
             .https_or_http()
             .enable_http1()
-            .wrap_connector(tcp);
+            .wrap_connector(WatchedConnector::new(tcp, watch));
         let client = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(SILENCE_MAX)
@@ -90,17 +84,13 @@ impl Http {
 
     /// Reads the whole response, so that one that breaks off is retried.
     async fn send_once(&self, request: HttpRequest) -> Result<Response<Bytes>, HttpError> {
-        let silent = |_| HttpError::new_boxed(HttpErrorKind::Timeout, "the server does not respond".into());
-        let upload =
-            Duration::from_secs((request.body().content_length() / UPLOAD_BYTES_PER_SECOND_MIN) as u64);
-        let response = timeout(SILENCE_MAX + upload, self.client.request(request)).await.map_err(silent)?;
-        let response = response.map_err(|error| {
+        let response = self.client.request(request).await.map_err(|error| {
             let kind = if error.is_connect() { HttpErrorKind::Connect } else { HttpErrorKind::Request };
-            HttpError::new(kind, error)
+            HttpError::new(if is_silence(&error) { HttpErrorKind::Timeout } else { kind }, error)
         })?;
         let (head, mut body) = response.into_parts();
         let mut content = Vec::new();
-        while let Some(frame) = timeout(SILENCE_MAX, body.frame()).await.map_err(silent)? {
+        while let Some(frame) = body.frame().await {
             let frame = frame.map_err(|error| HttpError::new(HttpErrorKind::Interrupted, error))?;
             content.extend_from_slice(frame.data_ref().map_or(&[][..], |data| &data[..]));
             if content.len() > RESPONSE_BYTES_MAX {
@@ -109,6 +99,15 @@ impl Http {
         }
         Ok(Response::from_parts(head, content.into()))
     }
+}
+
+/// Whether an established connection has made no progress.
+fn is_silence(error: &hyper_util::client::legacy::Error) -> bool {
+    let mut causes = std::iter::successors(error.source(), |&cause| cause.source());
+    !error.is_connect()
+        && causes.any(|cause| {
+            cause.downcast_ref::<io::Error>().is_some_and(|io| io.kind() == io::ErrorKind::TimedOut)
+        })
 }
 
 impl HttpConnector for Http {

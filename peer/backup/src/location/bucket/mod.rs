@@ -6,6 +6,7 @@ mod credentials;
 mod error;
 mod http;
 mod retry;
+mod watched;
 mod xml;
 
 use std::time::Duration;

@@ -30,6 +30,29 @@ async fn nothing_is_written_beneath_an_unmounted_volume() {
 }
 
 #[tokio::test]
+async fn what_other_programs_have_left_is_neither_entered_nor_deleted() {
+    let root = tempfile::tempdir().unwrap();
+    let location = create_with_one_object(root.path()).await;
+    let own = format!("unfinished/1798000000000-4-{}.77", "0".repeat(32));
+    let foreign = [
+        "unfinished/@eaDir/index",
+        "unfinished/Thumbs.db",
+        "unfinished/notes.1",
+        &own.replace('/', "/._"),
+        "series/#recycle/old",
+    ];
+    for path in foreign.iter().chain([&own.as_str()]).map(|path| root.path().join(path)) {
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, "").unwrap();
+    }
+
+    location.remove_unfinished().await.unwrap();
+    assert!(!root.path().join(&own).exists());
+    assert!(foreign.iter().all(|path| root.path().join(path).exists()));
+    assert_eq!(location.list("series").await.unwrap().objects.len(), 1);
+}
+
+#[tokio::test]
 async fn a_read_only_location_changes_nothing() {
     let root = tempfile::tempdir().unwrap();
     let location = create_with_one_object(root.path()).await;
