@@ -8,9 +8,6 @@ use sorcha_text::TextError;
 
 /// Bytes read at a time. The first read decides the encoding and the line ends.
 const READ_BYTES: usize = 64 * 1024;
-/// The longest line. An export needs up to three characters for each byte of a
-/// body, and a body has at most 256 MiB.
-const LINE_BYTES_MAX: usize = 1 << 30;
 /// The byte-order mark. Files that were joined have it at the beginning of later lines too.
 const MARK: char = '\u{feff}';
 /// Ctrl-Z, which `copy` of Windows appends when it joins files.
@@ -39,7 +36,7 @@ impl std::fmt::Display for LineError {
                 out,
                 "line {line} has a zero byte: the file is compressed, is no text, or is UTF-16 without a byte-order mark; unpack it, or save it as UTF-8"
             ),
-            Self::TooLong { line } => write!(out, "line {line} is longer than 1 GiB: split it"),
+            Self::TooLong { line } => write!(out, "line {line} is longer than any body can be: split it"),
         }
     }
 }
@@ -87,11 +84,13 @@ pub(super) struct LineReader<R> {
     /// A line feed, or a carriage return in a file that has no line feeds, as Excel for Mac writes it.
     line_end: u8,
     number: u64,
+    /// The longest line, without its end.
+    bytes_max: usize,
 }
 
 impl<R: Read> LineReader<R> {
     /// Each read of `source` must fill the buffer unless the file ends, so `source` must not be a pipe.
-    pub(super) fn new(source: R) -> Result<Self, LineError> {
+    pub(super) fn new(source: R, bytes_max: usize) -> Result<Self, LineError> {
         let mut source = BufReader::with_capacity(READ_BYTES, source);
         let start = source.fill_buf()?;
         let utf16 =
@@ -103,7 +102,13 @@ impl<R: Read> LineReader<R> {
         let line_end =
             if text.contains('\r') && !text.contains('\n') && !is_undecided { b'\r' } else { b'\n' };
         let decoded = Transcoder { source, decoder: utf16.map(Encoding::new_decoder) };
-        Ok(Self { source: BufReader::with_capacity(READ_BYTES, decoded), is_utf16, line_end, number: 0 })
+        Ok(Self {
+            source: BufReader::with_capacity(READ_BYTES, decoded),
+            is_utf16,
+            line_end,
+            number: 0,
+            bytes_max,
+        })
     }
 
     /// The next line without its end; `None` at the end of the file.
@@ -134,7 +139,7 @@ impl<R: Read> LineReader<R> {
             if bytes[before..].contains(&0) {
                 return Err(LineError::Binary { line });
             }
-            if bytes.len() > LINE_BYTES_MAX {
+            if bytes.len() > self.bytes_max + "\r\n".len() {
                 return Err(LineError::TooLong { line });
             }
             if read == 0 || bytes.last() == Some(&self.line_end) {
@@ -169,7 +174,7 @@ mod tests {
     use super::*;
 
     fn read_all(file: &[u8]) -> Result<Vec<(u64, String)>, String> {
-        let mut reader = LineReader::new(file).map_err(|error| error.to_string())?;
+        let mut reader = LineReader::new(file, 4 * READ_BYTES).map_err(|error| error.to_string())?;
         let lines = std::iter::from_fn(|| reader.next_line().transpose());
         lines.collect::<Result<_, _>>().map_err(|error| error.to_string())
     }
@@ -202,6 +207,7 @@ mod tests {
     fn a_line_that_is_no_text_is_named() {
         let utf16 = to_utf16("\u{feff}one\r\n", u16::to_le_bytes);
         for (file, expected) in [
+            (vec![b'x'; 5 * READ_BYTES], "line 1 is longer than"),
             (b"one\n\nM\xfcller\n".to_vec(), "line 3 is not UTF-8 (byte 0xfc)"),
             ([b"one\n", &utf16[..]].concat(), "line 2 has a zero byte"),
             ([&utf16[..], b"a second line in UTF-8.\n"].concat(), "line 2 is not valid UTF-16"),

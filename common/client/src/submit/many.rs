@@ -20,6 +20,7 @@ use tonic::Code;
 
 use super::args::SubmitArgs;
 use super::input::Input;
+use super::precheck::Precheck;
 use super::readers::{confirm_readers, doubt_new_label};
 use super::records::{ExportedTransaction, RecordReader};
 use super::second_copy::Samples;
@@ -166,6 +167,7 @@ async fn check_file(
     let mut unread_names: BTreeSet<&String> = members.keys().collect();
     let mut erased_ids = HashSet::new();
     let mut survey = Survey::default();
+    let mut precheck = Precheck::default();
     let mut records = RecordReader::new(input, args)?;
     let meter = Meter::start(shows_progress, "lines checked", None);
     while let Some(mut record) = records.next_record()? {
@@ -173,14 +175,15 @@ async fn check_file(
             recover_private_mark(client, original, &members).await?;
         }
         let private_original = record.exported.as_ref().filter(|exported| exported.is_private == Some(true));
+        let is_private = private_original.is_some() || args.private;
+        if args.import && is_private && !members.contains_key(&record.register) {
+            return Err(Failure::Refused(escape::text(&format!(
+                "{name}: line {} is private, but {} is no private register of this peer: create one, and give its full name with --register",
+                record.line,
+                quote_name(&record.register)
+            ))));
+        }
         if let Some(original) = private_original {
-            if !members.contains_key(&record.register) {
-                return Err(Failure::Refused(escape::text(&format!(
-                    "{name}: line {} is private, but {} is no private register of this peer: create one, and give its full name with --register",
-                    record.line,
-                    quote_name(&record.register)
-                ))));
-            }
             if unread_names.remove(&original.register) {
                 erased_ids.extend(list_erased_ids(client, &original.register).await?);
                 let doubt = doubt_wider_audience(&members, &original.register, &record.register);
@@ -191,8 +194,9 @@ async fn check_file(
                 continue;
             }
         }
+        precheck.add(client, &record).await?;
         survey.transactions += 1;
-        survey.private += u64::from(private_original.is_some() || args.private);
+        survey.private += u64::from(is_private);
         survey.has_line_without_id |= record.exported.as_ref().is_none_or(|exported| exported.id.is_empty());
         survey.samples.note(&record);
         match &survey.first_register {
@@ -201,6 +205,7 @@ async fn check_file(
         }
         meter.set(survey.transactions);
     }
+    precheck.flush(client).await?;
     Ok(Survey { digest: records.into_digest(), ..survey })
 }
 

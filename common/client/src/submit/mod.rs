@@ -5,6 +5,7 @@ mod call;
 mod input;
 mod line_reader;
 mod many;
+mod precheck;
 mod readers;
 mod records;
 mod second_copy;

@@ -15,6 +15,10 @@ use super::input::Input;
 use super::line_reader::{LineError, LineReader};
 use crate::headers;
 
+/// The highest value of `limits.bodyBytesMax`.
+const BODY_BYTES_MAX: usize = 256 << 20;
+/// An export needs up to three characters for each byte of a body, and far less than 1 MiB for the rest.
+const EXPORT_LINE_BYTES_MAX: usize = 3 * BODY_BYTES_MAX + (1 << 20);
 /// The extensions of files in which each line must be JSON.
 const JSON_EXTENSIONS: [&str; 3] = ["jsonl", "ndjson", "json"];
 /// What spreadsheets write between the cells of a row, depending on the language.
@@ -62,7 +66,9 @@ impl<'a> RecordReader<'a> {
     /// Starts at the first line.
     pub(super) fn new(input: &'a mut Input, args: &'a SubmitArgs) -> Result<Self, Failure> {
         let name = input.name.clone();
-        let lines = input.rewind().map_err(LineError::Io).and_then(LineReader::new);
+        let bytes_max = if args.import { EXPORT_LINE_BYTES_MAX } else { BODY_BYTES_MAX };
+        let lines =
+            input.rewind().map_err(LineError::Io).and_then(|source| LineReader::new(source, bytes_max));
         let lines = lines.map_err(|error| Failure::Usage(format!("{name}: {error}")))?;
         let headers = headers::parse(&args.headers)?;
         let is_csv = has_extension(&name, "csv") || has_extension(&name, "tsv");

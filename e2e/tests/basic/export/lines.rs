@@ -119,16 +119,44 @@ fn a_bad_line_is_named_and_nothing_is_submitted() -> anyhow::Result<()> {
 }
 
 #[test]
+fn nothing_is_imported_if_the_peer_would_refuse_a_later_line() -> anyhow::Result<()> {
+    let peer = &Solo::prepare("office")?;
+    peer.configure("limits: {bodyBytesMax: 4Ki}\nregisters: {onlyListed: true, open: [orders]}\n")?;
+    let _running = peer.start()?;
+    // With different headers, the good lines take more than one call to check.
+    let good = (0..1_500)
+        .map(|number| json!({ "register": "orders", "text": "", "headers": { "n": number.to_string() } }));
+    let good: Vec<String> = good.map(|line| line.to_string()).collect();
+    for bad in [
+        json!({ "register": "order", "text": "" }),
+        json!({ "register": "orders", "text": "", "headers": { "a b": "" } }),
+        json!({ "register": "orders", "text": "x".repeat(5_000) }),
+    ] {
+        std::fs::write(peer.path().join("export.jsonl"), format!("{}\n{bad}\n", good.join("\n")))?;
+        for options in ["", "--dry-run"] {
+            ensure_ends(
+                peer,
+                &format!("sorcha-peer submit --import export.jsonl {options}"),
+                4,
+                "line 1501 is refused",
+            )?;
+        }
+    }
+    assert_eq!(export(peer, "")?.len(), 0);
+    Ok(())
+}
+
+#[test]
 fn no_line_follows_one_that_the_peer_refuses_or_cannot_copy() -> anyhow::Result<()> {
     let peer = &Solo::prepare("office")?;
     peer.configure("limits: {bodyBytesMax: 4Ki}\n")?;
     let _running = peer.start()?;
     std::fs::write(peer.path().join("lines.txt"), format!("a\nb\n\n{}\nc\n", "x".repeat(5_000)))?;
     ensure_ends(peer, &format!("{SUBMIT} lines.txt"), 4, "line 4 is refused")?;
-    assert_eq!(export_texts(peer, "")?, ["a", "b"]);
+    assert_eq!(export_texts(peer, "")?, [""; 0]);
     let script = format!("printf 'd\\ne\\n' | {SUBMIT} - --ack 1 --wait 100ms");
     ensure_ends(peer, &script, 5, "line 1 is accepted and durable at this peer, but no other peers")?;
-    assert_eq!(export_texts(peer, "")?, ["a", "b", "d"]);
+    assert_eq!(export_texts(peer, "")?, ["d"]);
     Ok(())
 }
 

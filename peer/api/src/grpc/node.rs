@@ -133,10 +133,13 @@ impl Node for NodeService {
         request: Request<v1::CheckLabelsRequest>,
     ) -> GrpcResult<v1::CheckLabelsResponse> {
         let context = self.context(&request);
-        let v1::CheckLabelsRequest { registers, register_patterns, submit_to } = request.into_inner();
-        if let Some(register) = submit_to.filter(|register| register.len() <= REGISTER_BYTES_MAX) {
+        let v1::CheckLabelsRequest { registers, register_patterns, submit_to, planned } =
+            request.into_inner();
+        if let Some(register) = submit_to {
             preview::check_register(&context, &register).await?;
         }
+        let refused = preview::find_refusal(&context, &planned).await?;
+        let (refused_index, refusal) = refused.map_or_default(|(index, error)| (index as u32, error.message));
         let [labels, patterns] = [registers, register_patterns]
             .map(|texts| texts.into_iter().take(FILTER_MAX).filter(|text| text.len() <= REGISTER_BYTES_MAX));
         let readable: Vec<String> = labels.filter(|label| context.access.may_read(label)).collect();
@@ -151,7 +154,12 @@ impl Node for NodeService {
             of_labels.chain(of_patterns).chain(of_former).collect::<Vec<String>>()
         };
         let warnings = tokio::task::spawn_blocking(check).await.map_err(|_| ApiError::draining())?;
-        Ok(Response::new(v1::CheckLabelsResponse { warnings, accepts_patterns: true }))
+        Ok(Response::new(v1::CheckLabelsResponse {
+            warnings,
+            accepts_patterns: true,
+            refusal,
+            refused_index,
+        }))
     }
 
     async fn subscribe(
