@@ -94,6 +94,7 @@ codes! {
     AuthorityEnds,            Warning,   0,  0, "A certificate authority expires soon.";
     TooFewIssuers,            Warning,   0,  0, "Fewer than two machines can renew certificates.";
     RemovalUnfinished,        Warning,   0,  0, "The removal of a machine needs another step.";
+    SenderRefused,            Warning,   0,  0, "A peer keeps refusing what a sender posts.";
     CursorParked,             Warning,   0,  0, "An application has parked transactions that keep failing.";
     CursorStuck,              Warning,   0,  5, "Failing transactions or consumers keep a cursor from advancing.";
     CursorBehind,             Warning,   0,  0, "An application has stopped reading, or does not keep up.";

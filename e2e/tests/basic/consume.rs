@@ -8,7 +8,7 @@ use serde_json::Value;
 use sorcha_e2e::client::{SOON, await_answer, get, submit};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::worker::Worker;
-use sorcha_e2e::{process, programs, wait};
+use sorcha_e2e::{needs, process, programs, require, wait};
 
 const CURSOR: &str = "/v1/cursors/billing";
 
@@ -192,7 +192,7 @@ fn a_mistake_is_named_and_acknowledges_nothing() -> anyhow::Result<()> {
         (&["billing", "--post", "localhost:8080"], 2, "write it as http://"),
         (&["billing"], 2, "--exec"),
         (&["Not A Name", "--exec", "true"], 4, "is not a name"),
-        (&["billing", "--exec", "true", "--lease", "100h"], 4, "lease"),
+        (&["billing", "--exec", "true", "--lease", "13h"], 4, "lease 13h is out of range: use at most 12h"),
     ];
     for (arguments, code, message) in mistakes {
         let mut command = programs::command("sorcha-peer");
@@ -250,4 +250,48 @@ fn a_script_that_asks_to_try_later_uses_no_attempt() -> anyhow::Result<()> {
     let worker = consume(&peer, script, &["--park-after", "1"])?;
     await_output(&worker, "attempt 1\n")?;
     await_answer(&peer, CURSOR, |cursor| cursor["behind"] == 0 && cursor["parked"] == 0).map(drop)
+}
+
+#[test]
+fn headers_that_share_a_variable_all_reach_a_script() -> anyhow::Result<()> {
+    let peer = Solo::launch("office")?;
+    submit(&peer, "orders&header=a-b:1&header=a.b:2&header=a_b:3", b"")?;
+    let worker = consume(&peer, r#"echo "$SORCHA_HEADER_A_B $SORCHA_HEADERS $SORCHA_LATE""#, &[])?;
+    await_output(&worker, r#"1 {"a-b":"1","a.b":"2","a_b":"3"} false"#)
+}
+
+#[test]
+fn a_script_that_asks_for_a_password_stops_the_worker_and_fails_no_transaction() -> anyhow::Result<()> {
+    require!(needs::program("script"));
+    let peer = Solo::launch("office")?;
+    submit(&peer, "orders", b"order")?;
+    let line = format!(
+        "\"$PEER\" --api {} consume billing --park-after 1 --exec 'head -1 /dev/tty; true'",
+        peer.api()
+    );
+    // `script` waits for all its children, so it must not inherit the guard of the `Worker`.
+    let mut terminal = programs::command_of("sh".as_ref());
+    terminal.args(["-c", r#"script -qec "$0" /dev/null; exit $?"#, &line]);
+    terminal.env("PEER", programs::command("sorcha-peer").get_program());
+    let output = Worker::start(&terminal)?.finish(SOON)?;
+    ensure!(output.code == Some(1) && output.text().contains("asks for input"), "{output:?}");
+    assert_eq!(get(&peer, CURSOR)?["behind"], 1);
+    Ok(())
+}
+
+#[test]
+fn as_process_1_a_worker_reaps_what_its_scripts_leave_behind() -> anyhow::Result<()> {
+    require!(needs::root());
+    let peer = Solo::launch("office")?;
+    submit(&peer, "orders", b"order")?;
+    // An orphan keeps its entry in /proc until it is reaped.
+    let script = "orphan=$(sleep 0.1 >/dev/null & echo $!); while [ -e /proc/$orphan ]; do sleep 0.05; done; echo reaped";
+    let mut command = programs::command_of("unshare".as_ref());
+    command
+        .args(["--pid", "--mount-proc", "--kill-child"])
+        .arg(programs::command("sorcha-peer").get_program());
+    let worker = Worker::start(command.args(["--api", &peer.api(), "consume", "billing", "--exec", script]))?;
+    await_answer(&peer, CURSOR, |cursor| cursor["behind"] == 0)?;
+    assert_eq!(worker.output(), "reaped\n");
+    Ok(())
 }

@@ -1,7 +1,7 @@
 //! What a web service gets from `sorcha-peer consume --post`.
 
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpListener;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
@@ -10,46 +10,18 @@ use sorcha_e2e::peer::Solo;
 use sorcha_e2e::worker::Worker;
 use sorcha_e2e::{programs, wait};
 
-/// A post that waits for its answer.
-struct Post {
-    stream: TcpStream,
-    /// The request line and the headers, in lower case.
-    head: String,
-}
+use crate::web_service::{Post, listen};
 
-impl Post {
-    fn receive(service: &TcpListener) -> anyhow::Result<Self> {
-        let (stream, _) = wait::until("a post arrives", SOON, || service.accept().ok())?;
-        stream.set_nonblocking(false)?;
-        stream.set_read_timeout(Some(SOON))?;
-        let mut reader = BufReader::new(stream.try_clone()?);
-        let mut head = String::new();
-        while !head.ends_with("\r\n\r\n") {
-            ensure!(reader.read_line(&mut head)? > 0, "the request ends early: {head}");
-        }
-        let post = Self { stream, head: head.to_lowercase() };
-        reader.read_exact(&mut vec![0; post.header("content-length").parse()?])?;
-        Ok(post)
-    }
-
-    fn header(&self, name: &str) -> &str {
-        self.head.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": ")).unwrap_or_default()
-    }
-
-    /// `status` may be followed by headers.
-    fn answer(mut self, status: &str) -> anyhow::Result<()> {
-        let response = format!("HTTP/1.1 {status}\r\nConnection: close\r\nContent-Length: 0\r\n\r\n");
-        Ok(self.stream.write_all(response.as_bytes())?)
-    }
+fn consume(peer: &Solo, url: &str) -> Command {
+    let mut command = programs::command("sorcha-peer");
+    command.args(["--api", &peer.api(), "consume", "billing", "--backoff", "20ms", "--post", url]);
+    command.current_dir(peer.path());
+    command
 }
 
 fn start_worker(peer: &Solo, options: &[&str]) -> anyhow::Result<(TcpListener, Worker)> {
-    let service = TcpListener::bind("127.0.0.1:0")?;
-    service.set_nonblocking(true)?;
-    let url = format!("http://{}/orders", service.local_addr()?);
-    let mut command = programs::command("sorcha-peer");
-    command.args(["--api", &peer.api(), "consume", "billing", "--backoff", "20ms", "--post", &url]);
-    Ok((service, Worker::start(command.args(options))?))
+    let (service, url) = listen()?;
+    Ok((service, Worker::start(consume(peer, &url).args(options))?))
 }
 
 #[test]
@@ -91,4 +63,61 @@ fn a_busy_service_gets_no_post_before_the_time_it_names_and_no_attempt_is_counte
     }
     await_answer(&peer, "/v1/cursors/billing", |cursor| cursor["behind"] == 0 && cursor["parked"] == 0)
         .map(drop)
+}
+
+#[test]
+fn a_post_has_the_current_token_the_passed_headers_and_what_a_strict_server_needs() -> anyhow::Result<()> {
+    let peer = Solo::launch("office")?;
+    let write_token = |token: &str| {
+        std::fs::write(peer.path().join("headers"), format!("Authorization: Bearer {token}\r\n"))
+    };
+    write_token("first")?;
+    let options = ["--header", "@headers", "--header", "X-Tenant: bakery", "--pass-header", "X-Signature"];
+    let (service, _worker) = start_worker(&peer, &options)?;
+    for token in ["first", "second"] {
+        write_token(token)?;
+        submit(&peer, "orders&header=x-signature:t=1%20v=2&header=x-tenant:forged", b"")?;
+        let post = Post::receive(&service)?;
+        assert_eq!(post.header("authorization"), format!("Bearer {token}"));
+        assert_eq!([post.header("x-tenant"), post.header("x-signature")], ["bakery", "t=1 v=2"]);
+        assert_eq!(post.header("ce-sorchalate"), "false");
+        post.header("ce-sorchasequence").parse::<u64>()?;
+        for line in ["\nContent-Length: 0\r", "\nUser-Agent: sorcha-peer/", "\nAccept: */*"] {
+            ensure!(post.head.contains(line), "{}", post.head);
+        }
+        post.answer("200 OK")?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_post_goes_through_the_proxy_unless_its_service_is_on_this_machine() -> anyhow::Result<()> {
+    let peer = Solo::launch("office")?;
+    submit(&peer, "orders", b"order")?;
+    let start = |url: &str, variable: &str, proxy: &TcpListener| {
+        let mut command = consume(&peer, url);
+        command.args(["--park-after", "1", "--lease", "2s"]).env_remove("NO_PROXY").env_remove("no_proxy");
+        Worker::start(command.env(variable, format!("http://me:secret@{}", proxy.local_addr()?)))
+    };
+    for (url, variable, line) in [
+        ("http://billing.test/orders", "HTTP_PROXY", "POST http://billing.test/orders HTTP/1.1"),
+        ("https://billing.test/orders", "HTTPS_PROXY", "CONNECT billing.test:443 HTTP/1.1"),
+    ] {
+        let (proxy, _) = listen()?;
+        let _worker = start(url, variable, &proxy)?;
+        let post = Post::receive(&proxy)?;
+        ensure!(post.head.starts_with(line), "{}", post.head);
+        assert_eq!(post.header("proxy-authorization"), "Basic bWU6c2VjcmV0");
+        let address = proxy.local_addr()?.to_string();
+        drop(proxy);
+        post.answer("407 Proxy Authentication Required")?;
+        await_answer(&peer, "/v1/cursors/billing", |cursor| {
+            cursor["workers"].to_string().contains(&address)
+        })?;
+    }
+    let (service, url) = listen()?;
+    let _worker = start(&url, "HTTP_PROXY", &listen()?.0)?;
+    let post = Post::receive(&service)?;
+    ensure!(post.head.starts_with("POST /orders ") && post.header("proxy-authorization").is_empty());
+    post.answer("200 OK")
 }

@@ -331,6 +331,8 @@ impl IntoResponse for ApiError {
             let seconds = after.as_millis().div_ceil(1000).max(1) as u64;
             headers.insert(header::RETRY_AFTER, seconds.into());
         }
+        // For middleware that reports refusals.
+        response.extensions_mut().insert(self);
         response
     }
 }

@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 use crate::body_budget::BodyBudget;
 use crate::cursor_service::driver::CursorDriver;
 use crate::cursor_service::keepers;
+use crate::ingest::refusals::IngestRefusals;
 use crate::mutes::Mutes;
 use crate::shares::{Resource, Shares};
 
@@ -47,6 +48,7 @@ pub struct LocalApi {
     pub(crate) search_turn: Arc<Mutex<()>>,
     pub(crate) cursors: Arc<CursorDriver>,
     pub(crate) mutes: Arc<Mutes>,
+    pub(crate) ingest_refusals: IngestRefusals,
     pub(crate) metrics: Metrics,
     /// Cancelled when the peer stops, which ends all streams.
     pub(crate) shutdown: CancellationToken,
@@ -62,6 +64,7 @@ impl LocalApi {
         Self {
             cursors,
             mutes: Arc::new(Mutes::load(Some(node.state_directory()))),
+            ingest_refusals: IngestRefusals::default(),
             metrics: Metrics::default(),
             node,
             readiness,

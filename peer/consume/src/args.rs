@@ -26,6 +26,17 @@ pub struct ConsumeArgs {
     /// URL to which each transaction is posted as a CloudEvent. A 2xx response acknowledges the transaction
     #[arg(long, value_name = "URL")]
     pub(crate) post: Option<String>,
+    /// Post in the structured mode of CloudEvents, with the attributes and the body in one JSON object. Use it
+    /// for a service whose SDK does not decode percent-encoded headers
+    #[arg(long, conflicts_with = "exec")]
+    pub(crate) structured: bool,
+    /// HTTP header to send with each post. `@FILE` reads one from each line of a file before each post, which
+    /// keeps a token out of the list of processes. Can be repeated
+    #[arg(long = "header", value_name = "NAME:VALUE", conflicts_with = "exec")]
+    pub(crate) headers: Vec<String>,
+    /// Post this header of a transaction under its own name, such as a webhook's signature. Can be repeated
+    #[arg(long = "pass-header", value_name = "NAME", conflicts_with = "exec")]
+    pub(crate) passed_headers: Vec<http::HeaderName>,
     /// How many transactions to handle at once. Above 1, a later transaction can finish first
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = value_parser!(u32).range(1..=1000))]
     pub(crate) concurrency: u32,

@@ -28,6 +28,12 @@ pub(crate) struct Transaction {
     pub(crate) register: String,
     /// The SPIFFE URI of the peer that published it.
     pub(crate) origin: String,
+    /// Counts the transactions of one start of the origin.
+    #[serde(default)]
+    pub(crate) sequence: u64,
+    /// It comes after later transactions of its origin.
+    #[serde(default)]
+    pub(crate) late: bool,
     pub(crate) published_unix_ms: i64,
     pub(crate) body_bytes: usize,
     /// In base64. A large body is absent, and needs a request of its own.

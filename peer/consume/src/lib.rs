@@ -33,7 +33,7 @@ use sorcha_cli::{Console, Failure};
 
 pub use self::args::ConsumeArgs;
 use self::dispatcher::Dispatcher;
-use self::handler::Handlers;
+use self::handler::{Handlers, reap_orphans};
 use self::peer::{Endpoint, find_empty_registers};
 use self::worker::Worker;
 
@@ -98,6 +98,7 @@ pub async fn consume(
     tokio::select! {
         () = Box::pin(dispatcher.run()) => {}
         () = Box::pin(checking) => {}
+        Err(error) = reap_orphans() => return Err(error.into()),
         () = Box::pin(running) => {}
         received = signals => {
             received?;

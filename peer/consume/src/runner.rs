@@ -1,5 +1,8 @@
 //! Runs the handlers for the events of the leased batches, and records their outcomes.
 
+use std::pin::pin;
+use std::time::Duration;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -13,6 +16,9 @@ use crate::event::{Event, Notice, Transaction};
 use crate::handler::{Delivery, Handler, HandlerError, Handlers};
 use crate::peer::{Endpoint, RequestError, read_body};
 use crate::worker::Worker;
+
+/// A handler that runs for longer is logged, because it may hang until its timeout. Guess.
+const SLOW_AFTER: Duration = Duration::from_mins(1);
 
 /// Returns when the worker has stopped and its last handler has ended.
 pub(crate) async fn run(worker: &Worker<'_>, handlers: &Handlers, endpoint: &Endpoint) {
@@ -66,7 +72,7 @@ async fn handle_transaction(
         Err(error) if error.status() == Some(410) => return Outcome::Acknowledged,
         Err(error) => return postpone(worker, format!("a large body cannot be read: {error}")).await,
     };
-    let reason = match handler.run(Delivery::Transaction(&transaction), body).await {
+    let reason = match run_handler(worker, handler, Delivery::Transaction(&transaction), body).await {
         Ok(()) => {
             worker.set_problem(None);
             return Outcome::Acknowledged;
@@ -75,6 +81,10 @@ async fn handle_transaction(
         Err(HandlerError::Busy { reason, wait }) => {
             worker.pause(wait);
             return postpone(worker, reason).await;
+        }
+        Err(HandlerError::Unusable(reason)) => {
+            worker.abort(Failure::Failed(reason));
+            return Outcome::Returned;
         }
         Err(HandlerError::Failed(reason)) => reason,
     };
@@ -92,6 +102,20 @@ async fn handle_transaction(
         Some(_) => {}
     }
     Outcome::Failed(reason)
+}
+
+async fn run_handler(
+    worker: &Worker<'_>,
+    handler: &Handler,
+    delivery: Delivery<'_>,
+    body: Bytes,
+) -> Result<(), HandlerError> {
+    let mut running = pin!(handler.run(delivery, body));
+    if let Ok(result) = tokio::time::timeout(SLOW_AFTER, &mut running).await {
+        return result;
+    }
+    worker.warn_rarely("a handler has not finished after a minute: if it hangs, set a shorter --timeout");
+    running.await
 }
 
 async fn load_body(
@@ -150,14 +174,14 @@ async fn handle_notice(
 ) -> Outcome {
     notice.insert("event".to_owned(), kind.into());
     let body = Bytes::from(format!("{}\n", Value::Object(notice)));
-    match handler.run(Delivery::Notice { kind, cursor: &worker.args.cursor }, body).await {
+    match run_handler(worker, handler, Delivery::Notice { kind, cursor: &worker.args.cursor }, body).await {
         Ok(()) => Outcome::Acknowledged,
         Err(HandlerError::Unavailable(problem)) => postpone(worker, problem).await,
         Err(HandlerError::Busy { reason, wait }) => {
             worker.pause(wait);
             postpone(worker, reason).await
         }
-        Err(HandlerError::Failed(reason)) => {
+        Err(HandlerError::Failed(reason) | HandlerError::Unusable(reason)) => {
             worker.abort(Failure::Failed(format!(
                 "the handler of the event '{kind}' has failed: {reason}. The event comes again at the next start"
             )));

@@ -25,10 +25,17 @@ pub(crate) fn headers_reach_the_handler(client: &Client) -> anyhow::Result<()> {
     ];
     let results = submit_many(client, &api, &json!({}), &submissions)?;
     ensure!(results[0]["status"] == 400, "{results:?}");
+    // What a library sends reaches other readers, and what others send reaches the library.
+    let exported = peer.cli(&["export", "--register", "events"])?.ok()?.json_lines()?;
+    assert_eq!(exported[0]["headers"], json!({"content-type": "text/plain", "note": NOTE}));
+    assert_eq!(exported[0]["text"], "an order");
+    let note = format!("--header=note:{NOTE}");
+    peer.cli(&["submit", "--register=events", "--header=content-type:text/plain", &note, "--text=typed"])?
+        .ok()?;
     let shown = format!("content-type=text/plain note={NOTE}");
     assert_eq!(
-        handle_until(client, &api, "main", json!({}), "done bare")?.join("\n"),
-        format!("done an order 1 {shown}\ndone another 1 {shown}\ndone bare 1")
+        handle_until(client, &api, "main", json!({}), &format!("done typed 1 {shown}"))?.join("\n"),
+        format!("done an order 1 {shown}\ndone another 1 {shown}\ndone bare 1\ndone typed 1 {shown}")
     );
     Ok(())
 }

@@ -11,7 +11,7 @@ use crate::shell::{output, print_line};
 const DIRECTORIES: [&str; 6] =
     ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];
 /// The services that packages start when they are installed. Tests run these programs themselves.
-const SERVICES: [(&str, &str); 10] = [
+const SERVICES: [(&str, &str); 11] = [
     ("containerd", "containerd"),
     ("coturn", "coturn"),
     ("haproxy", "haproxy"),
@@ -20,6 +20,7 @@ const SERVICES: [(&str, &str); 10] = [
     ("nginx-light", "nginx"),
     ("postgresql", "postgresql"),
     ("prometheus", "prometheus"),
+    ("prometheus-alertmanager", "prometheus-alertmanager"),
     ("redis-server", "redis-server"),
     ("squid-openssl", "squid"),
 ];

@@ -25,6 +25,8 @@ const NEEDED: &[(&str, &str)] = &[
     ("valgrind", "valgrind"),
     // Alert rules and scraping.
     ("promtool", "prometheus"),
+    // A sender of webhooks.
+    ("prometheus-alertmanager", "prometheus-alertmanager"),
     // Proxies that links must pass.
     ("haproxy", "haproxy"),
     ("nginx", "nginx-light"),
@@ -61,6 +63,10 @@ const NEEDED: &[(&str, &str)] = &[
 /// The version of axe-core, which checks the dashboards' accessibility.
 const AXE_VERSION: &str = "4.14.2";
 
+/// The web frameworks that receive the posts of `consume`, from npm and PyPI.
+const EXPRESS_PACKAGE: &str = "express@5.3.0";
+const FLASK_PACKAGE: &str = "flask==3.1.3";
+
 /// The packages of conda-forge that build and run the .NET client library.
 const DOTNET_PACKAGES: [&str; 2] = ["dotnet-sdk=10.0", "dotnet-runtime=10.0"];
 
@@ -76,8 +82,8 @@ const GATEWAY_API_MODULE: &str = "sigs.k8s.io/gateway-api@v1.5.1";
 /// A part of what the tests need.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(super) enum Part {
-    /// Debian packages, axe-core from npm, .NET, Traefik and SeaweedFS from conda-forge, Bento, and
-    /// actionlint for `cargo xtask lint`.
+    /// Debian packages, axe-core and Express from npm, Flask from PyPI, .NET, Traefik and SeaweedFS from
+    /// conda-forge, Bento, and actionlint for `cargo xtask lint`.
     Tools,
     /// API servers, a node, Helm, grpcurl, kstatus and cert-manager (`cargo xtask assets --node`), and the
     /// definitions of Gateway API.
@@ -124,6 +130,7 @@ fn install_part(workspace: &Workspace, part: Part) -> Result<()> {
             if assets::install_from_conda("seaweedfs", &SEAWEEDFS_PACKAGES)?.is_none() {
                 print_line("left out: micromamba cannot install SeaweedFS; the tests use `weed` on the PATH");
             }
+            install_web_frameworks()?;
             install_axe()
         }
         Part::Kubernetes | Part::Schemas if !is_there("go") => {
@@ -180,6 +187,28 @@ fn install_gateway_api() -> Result<()> {
         let file = file?;
         // A copy would be read-only, as the files in Go's cache are.
         std::fs::write(directory.join(file.file_name()), std::fs::read(file.path())?)?;
+    }
+    Ok(())
+}
+
+fn install_web_frameworks() -> Result<()> {
+    let npm = ["npm", "install", "--silent", "--ignore-scripts", EXPRESS_PACKAGE, "--prefix"];
+    let pip = ["python3", "-m", "pip", "install", "--quiet", "--upgrade", FLASK_PACKAGE, "--target"];
+    for (folder, package, command) in
+        [("express", EXPRESS_PACKAGE, &npm[..]), ("flask", FLASK_PACKAGE, &pip[..])]
+    {
+        let directory = assets::default_directory()?.join(folder);
+        let marker = directory.join(package);
+        if marker.is_file() {
+            continue;
+        }
+        match output(Command::new(command[0]).args(&command[1..]).arg(&directory)) {
+            Ok(_) => std::fs::write(marker, "")?,
+            Err(error) => {
+                drop(std::fs::remove_dir_all(&directory));
+                print_line(&format!("left out: {package} cannot be installed: {error:#}"));
+            }
+        }
     }
     Ok(())
 }

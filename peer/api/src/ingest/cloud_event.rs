@@ -10,15 +10,16 @@ use std::fmt;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use percent_encoding::percent_decode_str;
 use serde::Deserializer as _;
 use serde::de::{self, MapAccess, SeqAccess, Visitor};
+use serde_json::de::StrRead;
 use serde_json::value::RawValue;
 use sha2::{Digest as _, Sha256};
 use sorcha_peer_core::headers::Headers;
 use sorcha_text::excerpt;
 
-use super::posted::{HeaderPairs, MESSAGES_MAX, Posted, read_header};
+use super::forwarded::{FIRST_ID, restore_headers};
+use super::posted::{HeaderPairs, MESSAGES_MAX, Posted, decode_value, read_header};
 use crate::error::ApiError;
 use crate::publish::bulk::Message;
 
@@ -36,12 +37,10 @@ pub(super) fn read_binary(posted: &Posted, data: Bytes) -> Result<Message, ApiEr
     let names = posted.http_headers.keys().map(http::HeaderName::as_str);
     for name in names.filter(|name| name.starts_with("ce-")) {
         let value = unquote(read_header(&posted.http_headers, name)?.unwrap_or_default());
-        let decoded = percent_decode_str(&value).decode_utf8().map_err(|_| {
-            ApiError::invalid("header", format!("header '{}' is not percent-encoded UTF-8", excerpt(name)))
-        })?;
+        let decoded = decode_value(name, &value)?;
         // The binding forbids this header, but some SDKs send it instead of `Content-Type`.
         let name = if name == "ce-datacontenttype" { "content-type" } else { name };
-        attributes.insert(name.to_owned(), decoded.into_owned());
+        attributes.insert(name.to_owned(), decoded);
     }
     build_message(posted, attributes, data)
 }
@@ -59,7 +58,7 @@ fn unquote(value: &str) -> String {
 
 /// Reads one event in the JSON event format (§ 3).
 pub(super) fn read_structured(posted: &Posted, text: &str) -> Result<Message, ApiError> {
-    let mut parser = serde_json::Deserializer::from_str(text);
+    let mut parser = start_parser(text)?;
     let members = (&mut parser).deserialize_map(MembersVisitor);
     let mut members = members.and_then(|members| parser.end().map(|()| members)).map_err(not_an_event)?;
     let data = members.remove("data");
@@ -94,7 +93,7 @@ pub(super) fn read_structured(posted: &Posted, text: &str) -> Result<Message, Ap
 
 /// Reads a JSON array of events (JSON event format § 4).
 pub(super) fn read_batch(posted: &Posted, text: &str) -> Result<Vec<Message>, ApiError> {
-    let mut parser = serde_json::Deserializer::from_str(text);
+    let mut parser = start_parser(text)?;
     let events = (&mut parser).deserialize_seq(EventsVisitor);
     let events = events.and_then(|events| parser.end().map(|()| events)).map_err(not_an_event)?;
     let messages = events.into_iter().enumerate().map(|(index, event)| {
@@ -104,6 +103,14 @@ pub(super) fn read_batch(posted: &Posted, text: &str) -> Result<Vec<Message>, Ap
         })
     });
     messages.collect()
+}
+
+/// Refuses a string itself, because the parser's error would quote all of it, and refusals are logged.
+fn start_parser(text: &str) -> Result<serde_json::Deserializer<StrRead<'_>>, ApiError> {
+    if text.trim_start().starts_with('"') {
+        return Err(not_an_event("it is a string, so the sender may have encoded it twice"));
+    }
+    Ok(serde_json::Deserializer::from_str(text))
 }
 
 fn not_an_event(error: impl fmt::Display) -> ApiError {
@@ -129,7 +136,8 @@ fn read_attribute(name: &str, value: &RawValue) -> Result<Option<String>, ApiErr
 }
 
 /// Checks the attributes that the core specification defines.
-fn build_message(posted: &Posted, attributes: HeaderPairs, body: Bytes) -> Result<Message, ApiError> {
+fn build_message(posted: &Posted, mut attributes: HeaderPairs, body: Bytes) -> Result<Message, ApiError> {
+    restore_headers(posted, &mut attributes)?;
     let require = |name: &str| {
         attributes.get(&format!("ce-{name}")).filter(|value| !value.is_empty()).ok_or_else(|| {
             let message = format!("the CloudEvent has no '{name}': set specversion, id, source and type");
@@ -146,8 +154,9 @@ fn build_message(posted: &Posted, attributes: HeaderPairs, body: Bytes) -> Resul
         let message = format!("time '{}' is not valid: write it as 2026-01-31T12:00:00Z", excerpt(time));
         return Err(ApiError::invalid("header", message));
     }
+    let id = attributes.get(FIRST_ID).map_or_else(|| require("id"), Ok)?;
     // A header cannot contain the separator. Each register gets the event once.
-    let identity = format!("cloudevent\n{}\n{}\n{}", require("source")?, require("id")?, posted.register);
+    let identity = format!("cloudevent\n{}\n{id}\n{}", require("source")?, posted.register);
     let key = hex::encode(Sha256::digest(identity));
     Ok(Message { body, headers: posted.attach_to(attributes)?, key })
 }

@@ -1,5 +1,7 @@
 //! Fuzzes the parsers of `POST /v1/ingest` without a peer, whose store the messages would fill.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use sorcha_peer_core::headers::Headers;
@@ -30,6 +32,7 @@ pub fn count_ingested(request: &[u8]) -> Option<usize> {
     let posted = Posted {
         register: "orders".to_owned(),
         http_headers,
+        kept_headers: BTreeMap::new(),
         given_headers: Headers::default(),
         idempotency_key: "key".to_owned(),
     };

@@ -3,17 +3,20 @@
 //! The whole request is checked before its first message is submitted, so a malformed request stores nothing.
 
 mod cloud_event;
+mod forwarded;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
 pub(crate) mod gzip;
 mod json_lines;
 mod posted;
+pub(crate) mod refusals;
 
 use bytes::Bytes;
 use http::HeaderMap;
 use sorcha_content::export_line::detect_export;
 
-pub(crate) use self::posted::Posted;
+pub(crate) use self::forwarded::read_first_id;
+pub(crate) use self::posted::{Posted, read_kept_headers, read_key_header};
 use self::posted::{read_header, refuse_export};
 use crate::error::{ApiError, ErrorKind};
 use crate::publish::bulk::Message;
@@ -61,6 +64,10 @@ impl BodyFormat {
             other if JSON_LINES_TYPES.contains(&other) => Ok(Self::JsonLines),
             _ => Ok(Self::Opaque),
         }
+    }
+
+    pub(crate) fn is_single_event(self) -> bool {
+        matches!(self, Self::BinaryEvent | Self::StructuredEvent)
     }
 
     /// Checks a decompressed body, and returns its messages. Takes time in proportion to the body.

@@ -15,6 +15,7 @@ use sorcha_peer_node::telemetry::readiness::Exclusion;
 use sorcha_peer_store::DiskSpace;
 use sorcha_proto::v1;
 
+use crate::ingest::refusals::RefusedSender;
 use crate::registers::condition::RegisterCondition;
 
 /// A cursor with more unread transactions than this should be catching up, as in the alert
@@ -59,6 +60,8 @@ pub(super) struct Facts {
     pub(super) quarantine: Vec<QuarantinedTransaction>,
     /// The cursors that have unread, failing or parked transactions, by name.
     pub(super) cursors: BTreeMap<String, CursorFacts>,
+    /// The senders whose requests to `/v1/ingest` were refused lately.
+    pub(super) refused_senders: Vec<RefusedSender>,
     /// The private registers that need attention.
     pub(super) registers: Vec<RegisterFacts>,
 }
@@ -170,6 +173,8 @@ pub(super) struct CursorFacts {
     pub(super) is_stuck: bool,
     /// It is stuck because its consumers process nothing, and not because of certain transactions.
     pub(super) are_consumers_failing: bool,
+    /// For how long a consumer has held the oldest batch that it has not finished.
+    pub(super) oldest_lease: Duration,
     pub(super) backlog: Option<Backlog>,
     /// It may read a private register, which its name or its counts would reveal.
     pub(super) is_private: bool,
@@ -184,6 +189,8 @@ pub(super) struct Backlog {
     pub(super) has_gap: bool,
     /// For how long the cursor has not been catching up.
     pub(super) stalled_ms: u64,
+    /// For how long the cursor has been at `position`.
+    pub(super) unmoved_ms: u64,
 }
 
 /// A member of a register that the network's roster should list, and does not.

@@ -11,7 +11,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use sorcha_peer_core::event::Privacy;
 use sorcha_peer_core::headers::Headers;
-use sorcha_peer_core::types::WallTime;
+use sorcha_peer_core::types::{TxId, WallTime};
 use sorcha_peer_node::handle::SubmissionKey;
 use sorcha_proto::v1;
 use tokio::time::Instant;
@@ -74,13 +74,18 @@ pub(crate) struct BulkSummary {
     /// Number of messages that fewer peers than requested held after `wait`.
     pub(crate) pending: u64,
     /// Id of the last message's transaction; empty if the request had no message.
-    id: String,
+    pub(crate) id: String,
     /// The first warning of any message.
     #[serde(skip_serializing_if = "String::is_empty")]
     warning: String,
 }
 
 impl BulkSummary {
+    /// For a request whose only message is this earlier transaction.
+    pub(crate) fn of_duplicate(id: TxId) -> Self {
+        Self { duplicates: 1, id: id.to_string(), ..Self::default() }
+    }
+
     fn add(&mut self, response: v1::SubmitResponse) {
         self.stored += u64::from(!response.duplicate);
         self.duplicates += u64::from(response.duplicate);

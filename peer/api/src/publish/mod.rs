@@ -6,5 +6,5 @@ pub(crate) mod holders;
 mod open_rule;
 pub(crate) mod pipeline;
 pub(crate) mod preview;
-mod retry;
+pub(crate) mod retry;
 pub(crate) mod submit;

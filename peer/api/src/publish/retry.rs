@@ -13,7 +13,9 @@ use sorcha_peer_core::types::TxId;
 use sorcha_peer_store::Store;
 use sorcha_text::excerpt;
 
+use crate::context::RequestContext;
 use crate::error::{ApiError, ErrorKind};
+use crate::store_reads::read_store;
 
 /// How a submission relates to the first transaction of its idempotency key.
 #[derive(Debug)]
@@ -58,6 +60,17 @@ impl KeyReuse {
             ..ApiError::new(ErrorKind::KeyReused, message)
         }
     }
+}
+
+/// Whether this peer holds the transaction `first` in this register, with this body.
+pub(crate) async fn is_repeated(
+    context: &RequestContext,
+    first: TxId,
+    register: String,
+    body: Bytes,
+) -> Result<bool, ApiError> {
+    let comparison = read_store(context.node.store(), move |store| compare(store, first, &register, body));
+    Ok(matches!(comparison.await?, Comparison::Retry(_)))
 }
 
 /// Compares a submission with the transaction `first`, whose body may be erased. Blocks the thread.

@@ -7,9 +7,11 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::Request;
+use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use sorcha_text::excerpt;
 
+use crate::auth::token::INGEST_PATH;
 use crate::error::{self, ApiError, ErrorKind};
 use crate::state::LocalApi;
 
@@ -25,8 +27,15 @@ mod submissions_json;
 
 /// Serves all routes, and refuses everything else.
 pub(crate) fn router(api: LocalApi) -> Router {
-    let router = routes::all().into_iter().fold(Router::new(), |router, route| route.add_to(router));
-    router.fallback(route_not_found).method_not_allowed_fallback(method_not_allowed).with_state(Arc::new(api))
+    let api = Arc::new(api);
+    let router = routes::all().into_iter().fold(Router::new(), |router, route| {
+        if route.path != INGEST_PATH {
+            return route.add_to(router);
+        }
+        let reporting = from_fn_with_state(Arc::clone(&api), routes::report_refusal);
+        router.merge(route.add_to(Router::new()).route_layer(reporting))
+    });
+    router.fallback(route_not_found).method_not_allowed_fallback(method_not_allowed).with_state(api)
 }
 
 /// Serves the routes that the dashboard uses.

@@ -1,7 +1,9 @@
 //! Parameters of the REST API, for checking requests and for the OpenAPI document.
 
+use std::time::Duration;
+
 use serde::Serialize;
-use sorcha_text::{excerpt, parse_boolean, parse_duration};
+use sorcha_text::{excerpt, format_duration, parse_boolean, parse_duration};
 
 use crate::error::ApiError;
 
@@ -127,7 +129,8 @@ impl Parameter {
             ValueType::Millis { max, .. } => match parse_millis(value) {
                 Err(advice) => wrong(format!("{name} '{}' is not a number: {advice}", excerpt(value))),
                 Ok(millis) if millis > max => {
-                    wrong(format!("{name} {} is out of range: use 0 to {max} ms", excerpt(value)))
+                    let [given, max] = [millis, max].map(|time| format_duration(Duration::from_millis(time)));
+                    wrong(format!("{name} {given} is out of range: use at most {max}"))
                 }
                 Ok(millis) if value.parse::<u64>().is_ok() && !millis.is_multiple_of(self.bare_step_ms) => {
                     wrong(format!(

@@ -135,6 +135,11 @@ impl Route {
         Self { head_permission: permission, handler: self.handler.head(handler), ..self }
     }
 
+    /// Serves `OPTIONS` too, after the same checks.
+    pub(super) fn options<T: 'static>(self, handler: impl Handler<T, ApiState>) -> Self {
+        Self { handler: self.handler.options(handler), ..self }
+    }
+
     /// Serves the route on the admin port too, for the dashboard. Such a route takes over no subscription, and changes nothing but bans,
     /// mutes and parked transactions.
     pub(super) fn on_dashboard(self) -> Self {

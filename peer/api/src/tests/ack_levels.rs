@@ -89,8 +89,8 @@ async fn an_invalid_level_is_refused_before_the_transaction_is_accepted() {
     .await;
     check("ack=0", "ack", "is not valid").await;
     check("ack=65", "ack", "is too high: use at most 64").await;
-    check("ack=1&wait=3600001", "wait", "use 0 to 3600000 ms").await;
-    check("ack=1&wait=2h", "wait", "use 0 to 3600000 ms").await;
+    check("ack=1&wait=3600001", "wait", "use at most 1h").await;
+    check("ack=1&wait=2h", "wait", "use at most 1h").await;
     check("ack=1&wait=1.5", "wait", "is not a number").await;
     check("ack=1&wait=soon", "wait", "is not a number").await;
     check("register=a&register=b", "register", "given twice").await;

@@ -9,19 +9,23 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use http::{Method, header};
 use serde_json::{Value, json};
+use tokio::io::AsyncWriteExt as _;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
 
 use super::port_fixture::PeerWithPort;
-use crate::testing::{BODY_BYTES_MAX, HttpResponse, TestPeer, get, http, read_response};
+use crate::testing::{BODY_BYTES_MAX, HttpResponse, TEST_TIMEOUT, TestPeer, get, http, read_response};
 
 const PATH: &str = "/v1/ingest?register=orders";
 const LINES: (&str, &str) = ("Content-Type", "application/x-ndjson");
 const STRUCTURED: (&str, &str) = ("Content-Type", "Application/CloudEvents+JSON; charset=utf-8");
 const BATCH: (&str, &str) = ("Content-Type", "application/cloudevents-batch+json");
 const GZIP: (&str, &str) = ("Content-Encoding", "gzip");
+const SUMMARY: (&str, &str) = ("Accept", "application/json");
 const TRACE: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
 
 async fn post(peer: &TestPeer, headers: &[(&str, &str)], body: impl Into<Bytes>) -> HttpResponse {
-    http(Method::POST, &peer.api, PATH, headers, body).await
+    http(Method::POST, &peer.api, PATH, &[headers, &[SUMMARY]].concat(), body).await
 }
 
 /// Posts with Basic authentication to the port for applications.
@@ -89,7 +93,10 @@ async fn a_cloud_event_keeps_its_attributes_and_is_stored_once_in_whichever_mode
     assert_eq!(counts(&post(&peer, &[BATCH], batch).await), (201, 1, 2));
     assert_eq!(counts(&post(&peer, &[BATCH], "[]").await), (200, 0, 0));
     let elsewhere = http(Method::POST, &peer.api, "/v1/ingest?register=audit", &binary, "tea").await;
-    assert_eq!(counts(&elsewhere), (201, 1, 0));
+    // Without `Accept`, a single event gets no body.
+    assert_eq!((elsewhere.code.as_u16(), elsewhere.text()), (201, String::new()));
+    let location = elsewhere.headers[header::LOCATION].to_str().expect("a path");
+    assert_eq!(get(&peer.api, location).await.json()["register"], "audit");
 }
 
 #[tokio::test]
@@ -127,6 +134,7 @@ async fn a_malformed_request_names_its_fault_and_stores_nothing() {
         (BATCH, second(json!({ "tags": [] })), 400, "attribute 'tags'"),
         (BATCH, second(json!({ "subject": "x".repeat(1024) })), 400, "more than 1024 bytes"),
         (STRUCTURED, "[]".to_owned(), 400, "expected an event as an object"),
+        (STRUCTURED, json!("{}").to_string(), 400, "encoded it twice"),
         (("ce-id", "1"), String::new(), 400, "no 'specversion'"),
         (("ce-id", "%C0%A0"), String::new(), 400, "not percent-encoded UTF-8"),
         (("Content-Type", "application/cloudevents+avro"), String::new(), 415, "event format"),
@@ -219,7 +227,7 @@ async fn gzip_is_decompressed_up_to_the_largest_body() {
 }
 
 #[tokio::test]
-async fn requests_like_those_of_vector_telegraf_and_bento_are_accepted_with_basic_authentication() {
+async fn lines_and_plain_bodies_are_accepted_with_basic_authentication() {
     let port = PeerWithPort::start().await;
     for (content_type, body, count) in [
         ("application/x-ndjson", "{\"message\":\"a\"}\n{\"message\":\"b\"}", 2),
@@ -262,4 +270,58 @@ async fn more_lines_than_may_wait_for_holders_are_stored_and_reported_as_pending
     let response = http(Method::POST, &peer.api, &path, &[LINES], "1\n".repeat(4_200)).await;
     assert_eq!(counts(&response), (202, 4_200, 0));
     assert_eq!(response.json()["pending"], 4_200);
+}
+
+#[tokio::test]
+async fn a_webhook_keeps_the_named_headers_and_its_redelivery_is_a_duplicate() {
+    let peer = TestPeer::start().await;
+    let send = async |query: &str, headers: &[(&str, &str)]| {
+        http(Method::POST, &peer.api, &format!("{PATH}&{query}"), headers, "{}").await
+    };
+    let query = "keepHeader=X-Event&keepHeader=X-Absent&keyHeader=X-Delivery";
+    for (delivery, expected) in [("1", (201, 1, 0)), ("1", (200, 0, 1)), ("2", (201, 1, 0))] {
+        let headers = [("x-event", "issues"), ("x-delivery", delivery), ("x-other", "dropped")];
+        assert_eq!(counts(&send(query, &headers).await), expected);
+    }
+    assert_eq!(stored(&peer).await[0].1, json!({ "x-event": "issues", "x-delivery": "1" }));
+    send(query, &[]).await.assert_says(400, "no header 'X-Delivery'");
+    send("keepHeader=Authorization", &[]).await.assert_says(400, "holds credentials");
+    send("keepHeader=a,b", &[]).await.assert_says(400, "one name in each");
+}
+
+#[tokio::test]
+async fn the_handshake_of_a_webhook_is_answered() {
+    let peer = TestPeer::start().await;
+    let response =
+        http(Method::OPTIONS, &peer.api, PATH, &[("WebHook-Request-Origin", "grid.example")], "").await;
+    assert_eq!(response.code, 200);
+    assert_eq!(response.headers["webhook-allowed-origin"], "grid.example");
+}
+
+#[tokio::test]
+async fn an_event_that_is_derived_from_a_forwarded_one_is_no_copy() {
+    let peer = TestPeer::start().await;
+    let first = peer.submit("orders", "1").await.to_string();
+    let attributes = json!({ "sorchaorigin": "south", "sorchafirstid": first, "data": 1 });
+    for (id, expected) in [("9f".repeat(32), (200, 0, 1)), ("invoice-1".to_owned(), (201, 1, 0))] {
+        assert_eq!(counts(&post(&peer, &[STRUCTURED], event(&id, &attributes).to_string()).await), expected);
+    }
+}
+
+#[tokio::test]
+async fn a_request_that_has_arrived_is_stored_whole_although_its_sender_hangs_up() {
+    let peer = TestPeer::start().await;
+    let body = "1\n".repeat(5_000);
+    let request = format!(
+        "POST {PATH} HTTP/1.1\r\nHost: localhost\r\nContent-Type: {}\r\nContent-Length: {}\r\n\r\n{body}",
+        LINES.1,
+        body.len()
+    );
+    let mut sender = TcpStream::connect(&peer.api).await.expect("the peer listens");
+    sender.write_all(request.as_bytes()).await.expect("the peer reads");
+    let mut head = peer.store.head();
+    head.wait_for(|position| *position > 0).await.expect("the store runs");
+    drop(sender);
+    let whole = timeout(TEST_TIMEOUT, head.wait_for(|position| *position == 5_000)).await;
+    assert!(whole.is_ok_and(|position| position.is_ok()));
 }

@@ -26,6 +26,8 @@ pub(crate) enum HandlerError {
     Unavailable(String),
     /// The handler has asked to get no event for now. `wait` is zero if it has named no time.
     Busy { reason: String, wait: Duration },
+    /// The handler cannot work until its user changes it.
+    Unusable(String),
 }
 
 impl HandlerError {

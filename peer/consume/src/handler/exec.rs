@@ -14,7 +14,7 @@ use sorcha_text::{excerpt, format_time};
 use tokio::process::Command;
 
 use super::delivery::{Delivery, HandlerError};
-use super::process_tree::ProcessTree;
+use super::process_tree::{Ending, ProcessTree};
 
 const SHELL: &str = "/bin/sh";
 /// Succeeds if the shell can run the program `$1`.
@@ -75,12 +75,16 @@ impl ShellCommand {
             return Err(HandlerError::timed_out(timeout));
         };
         match ended {
-            Ok(status) if status.success() => Ok(()),
-            Ok(status) if status.code() == Some(TRY_LATER) => Err(HandlerError::Busy {
+            Ok(Ending::Exited(status)) if status.success() => Ok(()),
+            Ok(Ending::Exited(status)) if status.code() == Some(TRY_LATER) => Err(HandlerError::Busy {
                 reason: format!("the command has exited with code {TRY_LATER}"),
                 wait: Duration::ZERO,
             }),
-            Ok(status) => Err(HandlerError::Failed(describe_exit(status))),
+            Ok(Ending::Exited(status)) => Err(HandlerError::Failed(describe_exit(status))),
+            Ok(Ending::WantsTerminal) => Err(HandlerError::Unusable(
+                "the command asks for input at the terminal, such as a password: give it a key or a file instead"
+                    .to_owned(),
+            )),
             Err(error) => Err(HandlerError::Failed(format!("the command's exit code is unknown: {error}"))),
         }
     }
@@ -130,8 +134,14 @@ fn list_variables(delivery: Delivery<'_>) -> Vec<(String, String)> {
         ("SORCHA_ORIGIN", transaction.origin.clone()),
         ("SORCHA_PUBLISHED", format_time(transaction.published_unix_ms)),
         ("SORCHA_ATTEMPT", transaction.attempt.to_string()),
+        ("SORCHA_SEQUENCE", transaction.sequence.to_string()),
+        ("SORCHA_LATE", transaction.late.to_string()),
+        ("SORCHA_HEADERS", serde_json::json!(transaction.headers).to_string()),
     ];
-    let headers = transaction.headers.iter().map(|(name, value)| {
+    // `a-b`, `a.b` and `a_b` share a variable, which gets the last value: that of the usual spelling.
+    let mut headers: Vec<_> = transaction.headers.iter().collect();
+    headers.sort_by_key(|(name, _)| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-'));
+    let headers = headers.into_iter().map(|(name, value)| {
         let name = name.to_ascii_uppercase().replace(|letter: char| !letter.is_ascii_alphanumeric(), "_");
         (format!("SORCHA_HEADER_{name}"), value.clone())
     });

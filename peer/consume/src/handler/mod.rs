@@ -1,9 +1,12 @@
 //! The user's handlers: commands with `--exec`, and URLs with `--post`.
 
+mod cloud_event;
 mod delivery;
 mod exec;
+mod fixed_headers;
 mod post;
 mod process_tree;
+mod proxy;
 
 use std::time::Duration;
 
@@ -13,6 +16,7 @@ use sorcha_cli::Failure;
 pub(crate) use self::delivery::{Delivery, HandlerError};
 use self::exec::ShellCommand;
 use self::post::WebService;
+pub(crate) use self::process_tree::reap_orphans;
 use crate::args::ConsumeArgs;
 
 /// The handler for each kind of event.
@@ -28,7 +32,7 @@ impl Handlers {
     pub(crate) async fn new(args: &ConsumeArgs, timeout: Duration) -> Result<Self, Failure> {
         let create = async |text: &str| {
             let target = if args.post.is_some() {
-                Target::Post(Box::new(WebService::new(text)?))
+                Target::Post(Box::new(WebService::new(text, args)?))
             } else {
                 Target::Exec(ShellCommand::new(text).await?)
             };

@@ -58,6 +58,10 @@ impl CursorSampler {
             api.cursors.inspect(|service| service.consumed_cursors().map(str::to_owned).collect());
         for name in consumed {
             let consumers = api.cursors.status(&name).consumers;
+            if let Some(cursor) = cursors.get_mut(&name) {
+                cursor.oldest_lease =
+                    consumers.leases.iter().map(|lease| lease.age).max().unwrap_or_default();
+            }
             if consumers.stuck.is_some() {
                 let cursor = cursors.entry(name).or_default();
                 cursor.is_stuck = true;
@@ -92,8 +96,10 @@ impl CursorSampler {
             let transactions = lag.behind;
             let stalled = earlier.get(&lag.name).filter(|before| !keeps_up(before, position, transactions));
             let stalled_ms = stalled.map_or(0, |before| before.stalled_ms + elapsed_ms);
-            self.backlogs
-                .insert(lag.name, Backlog { position, transactions, has_gap: lag.has_gap, stalled_ms });
+            let unmoved = earlier.get(&lag.name).filter(|before| before.position == position);
+            let unmoved_ms = unmoved.map_or(0, |before| before.unmoved_ms + elapsed_ms);
+            let backlog = Backlog { position, transactions, has_gap: lag.has_gap, stalled_ms, unmoved_ms };
+            self.backlogs.insert(lag.name, backlog);
         }
     }
 }

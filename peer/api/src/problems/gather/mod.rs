@@ -93,6 +93,7 @@ pub(super) async fn gather_facts(api: &LocalApi, memory: &mut Memory) -> Result<
         outbox_open: core.outbox_open,
         quarantine: quarantine.iter().map(describe_quarantined).collect(),
         cursors,
+        refused_senders: api.ingest_refusals.list(),
         registers,
         restore_silence: node.transactions().running_restore().silence(),
     })

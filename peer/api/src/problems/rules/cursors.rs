@@ -9,13 +9,15 @@ use crate::problems::facts::{Backlog, CursorFacts, Facts, LARGE_BACKLOG};
 const STALLED_MS_MAX: u64 = 15 * 60_000;
 /// How long any transaction may stay unread. Guess: longer than a weekend.
 const ABANDONED_AFTER_MS: u64 = 3 * 86_400_000;
+/// How long one batch may hold a cursor back. Guess: few handlers take minutes.
+const HELD_MS_MAX: u64 = 5 * 60_000;
 
 pub(super) fn find(facts: &Facts) -> Vec<Problem> {
     let mut problems = Vec::new();
     for (name, cursor) in &facts.cursors {
         let found = [
             (cursor.parked > 0).then(|| parked(name, cursor)),
-            cursor.is_stuck.then(|| stuck(facts, name, cursor)),
+            cursor.is_stuck.then(|| stuck(facts, name, cursor)).or_else(|| hanging(facts, name, cursor)),
             cursor.backlog.and_then(|backlog| behind(facts, name, backlog)),
         ];
         problems.extend(found.into_iter().flatten().map(|problem| problem.private_if(cursor.is_private)));
@@ -55,6 +57,21 @@ fn stuck(facts: &Facts, name: &str, cursor: &CursorFacts) -> Problem {
         format!("{name} cannot advance, because transactions keep failing."),
     )
     .with_command(step, Command::peer(["cursors", "park", "--all"]).with_name(name))
+}
+
+/// A worker keeps extending its lease while its handler hangs, so nothing fails or expires.
+fn hanging(facts: &Facts, name: &str, cursor: &CursorFacts) -> Option<Problem> {
+    let held_ms = cursor.backlog?.unmoved_ms.min(cursor.oldest_lease.as_millis() as u64);
+    (held_ms >= HELD_MS_MAX).then(|| {
+        let message =
+            format!("{name} has not advanced for {}, because a handler does not finish.", span(held_ms));
+        let step = format!(
+            "Find out what the handler waits for, and give it a timeout. See its worker on {}:",
+            facts.status.name
+        );
+        Problem::new(Code::CursorStuck, name, message)
+            .with_command(step, Command::peer(["cursors", "show"]).with_name(name))
+    })
 }
 
 /// The sentences leave out the size of the backlog, which counts private transactions too.

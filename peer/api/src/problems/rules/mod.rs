@@ -10,6 +10,7 @@ mod links;
 mod member_command;
 mod process;
 mod registers;
+mod senders;
 mod store;
 #[cfg(test)]
 mod tests;
@@ -29,6 +30,7 @@ pub(super) fn find_problems(facts: &Facts) -> Vec<Problem> {
         certificates::find(facts),
         store::find(facts),
         transactions::find(facts),
+        senders::find(facts),
         cursors::find(facts),
         registers::find(facts),
         backups::find(facts),

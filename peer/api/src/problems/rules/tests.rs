@@ -15,6 +15,7 @@ use sorcha_proto::v1;
 use sorcha_proto::v1::status::State;
 
 use super::find_problems;
+use crate::ingest::refusals::RefusedSender;
 use crate::problems::facts::{
     AwayPeer, Backlog, CursorFacts, Facts, QuarantinedTransaction, RegisterFacts, UnknownMember,
 };
@@ -132,6 +133,16 @@ fn set_backlog(facts: &mut Facts, transactions: u64, stalled_ms: u64) {
     billing(facts).backlog = Some(Backlog { transactions, stalled_ms, ..Backlog::default() });
 }
 
+fn hold_lease(facts: &mut Facts, lease_s: u64, unmoved_s: u64) {
+    billing(facts).oldest_lease = Duration::from_secs(lease_s);
+    billing(facts).backlog.get_or_insert_default().unmoved_ms = unmoved_s * 1000;
+}
+
+fn refuse_fridges(facts: &mut Facts, requests: u64) {
+    let application = Some("fridges".to_owned());
+    facts.refused_senders = vec![RefusedSender { application, requests, last_reason: SECRET.to_owned() }];
+}
+
 /// A roster of berlin, which is an issuer, and paris.
 fn set_roster<'a>(facts: &'a mut Facts, state_of_paris: &str) -> &'a mut v1::MembersResponse {
     let member = |name: &str, state: &str| v1::MemberInfo {
@@ -197,6 +208,9 @@ const MISHAPS: &[(Code, &str, Change, Change)] = &[
         |it| set_roster(it, "connected").members[1].issuer = true),
     (Code::RemovalUnfinished, "paris", |it| { set_roster(it, "removed"); it.removed_issuers = Arc::new(vec!["paris".into()]); },
         |it| it.removed_issuers = Arc::default()),
+    (Code::SenderRefused, "fridges", |it| refuse_fridges(it, 5), |it| refuse_fridges(it, 4)),
+    (Code::CursorStuck, "billing", |it| hold_lease(it, 300, 300), |it| hold_lease(it, 300, 2)),
+    (Code::CursorStuck, "billing", |it| hold_lease(it, 900, 900), |it| hold_lease(it, 2, 900)),
     (Code::CursorParked, "billing", |it| billing(it).parked = 3, |it| billing(it).parked = 0),
     (Code::CursorStuck, "billing", |it| { billing(it).is_stuck = true; set_backlog(it, 5_000, DAY_MS); }, |it| it.cursors.clear()),
     (Code::CursorBehind, "billing", |it| set_backlog(it, 1_001, DAY_MS), |it| set_backlog(it, 1_000, DAY_MS)),

@@ -25,6 +25,7 @@ use std::sync::LazyLock;
 use axum::response::{Html, IntoResponse, Response};
 use http::header;
 
+pub(super) use self::ingest::report_refusal;
 use crate::auth::access::Permission;
 use crate::rest::route::{JSON, Route};
 use crate::rest::{openapi, reference_page};

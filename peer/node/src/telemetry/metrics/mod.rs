@@ -112,6 +112,7 @@ struct Inner {
     evidence: IntCounterVec,
     bans: IntCounterVec,
     refused: IntCounterVec,
+    ingest_refusals: IntCounter,
     spans: IntCounterVec,
     /// By [`CLASSES`].
     frames_sent: [IntCounter; 4],
@@ -174,6 +175,10 @@ impl Default for Metrics {
                  lacks the writer role. `too_few_holders`: the register has too few members for the `ack` level. `not_held`: \
                  the register is not in `registers.hold`.",
                 &["reason"],
+            ),
+            ingest_refusals: registry.counter(
+                "ingest_refusals_total",
+                "Requests to `/v1/ingest` that were refused for good, so that their sender has probably dropped the messages.",
             ),
             spans: registry.counters(
                 "trace_spans_total",
@@ -279,6 +284,11 @@ impl Metrics {
             Event::Banned(ban) => self.inner.bans.with_label_values(&[ban.by.as_str()]).inc(),
             _ => {}
         }
+    }
+
+    /// Counts a request of a standard sender that a retry would not get accepted.
+    pub fn count_ingest_refusal(&self) {
+        self.inner.ingest_refusals.inc();
     }
 
     /// The submissions that were refused because the peer was busy.
