@@ -107,12 +107,15 @@ pub async fn print_details(
     console.fields(NAME_WIDTH, &lines)
 }
 
-/// Drops the failures of bootstrap IP addresses if the peer is a linked member of a network without an
-/// operator. Its invitation has listed every address of the inviting machine, of which most never work from
-/// here.
+/// Drops the failures of bootstrap IP addresses that have never worked, if another address has and the peer
+/// is a member of a network without an operator. Its invitation has listed every address of the inviting
+/// machine, of which most never work from here.
 async fn hide_spare_addresses(client: &Client, status: &mut Status) {
-    let is_spare = |at: &BootstrapAddress| at.failures > 0 && at.address.parse::<SocketAddr>().is_ok();
-    if status.peers_linked == 0 || !status.bootstrap.iter().any(is_spare) {
+    let is_spare = |at: &BootstrapAddress| {
+        at.failures > 0 && at.peer_id.is_empty() && at.address.parse::<SocketAddr>().is_ok()
+    };
+    let has_better = status.peers_linked > 0 || status.bootstrap.iter().any(has_stopped_working);
+    if !has_better || !status.bootstrap.iter().any(is_spare) {
         return;
     }
     // Only such networks have issuers.
@@ -120,6 +123,11 @@ async fn hide_spare_addresses(client: &Client, status: &mut Status) {
     if members.is_ok_and(|answer| answer.members.iter().any(|member| member.issuer)) {
         status.bootstrap.retain(|at| !is_spare(at));
     }
+}
+
+/// Whether a peer was found at this address, and the last dial has failed.
+fn has_stopped_working(at: &BootstrapAddress) -> bool {
+    !at.peer_id.is_empty() && at.failures > 0 && !at.last_error.is_empty()
 }
 
 /// The room for further transactions, if it is short.
@@ -290,17 +298,20 @@ fn reach(console: &Console<'_>, status: &Status) -> String {
     }
 }
 
-/// The errors of bootstrap addresses where no peer was found, one per line.
+/// The errors of bootstrap addresses where no peer was found, one per line. A peer without links first shows
+/// those of the addresses that have worked before.
 fn bootstrap(console: &Console<'_>, status: &Status) -> String {
     let unmet = status.bootstrap.iter().filter(|at| at.peer_id.is_empty() && at.failures > 0);
+    let lost = status.bootstrap.iter().filter(|at| status.peers_linked == 0 && has_stopped_working(at));
+    let failing = lost.chain(unmet);
     let tone = if status.peers_linked == 0 { Tone::Bad } else { Tone::Warning };
     let line = |at: &BootstrapAddress| {
         let times =
             if at.failures == 1 { "once".to_owned() } else { format!("{} times in a row", at.failures) };
         toned(console, tone, &format!("{} ({times})", at.last_error))
     };
-    let mut lines: Vec<String> = unmet.clone().take(BOOTSTRAP_LINES_MAX).map(line).collect();
-    if let Some(more) = unmet.count().checked_sub(BOOTSTRAP_LINES_MAX).filter(|more| *more > 0) {
+    let mut lines: Vec<String> = failing.clone().take(BOOTSTRAP_LINES_MAX).map(line).collect();
+    if let Some(more) = failing.count().checked_sub(BOOTSTRAP_LINES_MAX).filter(|more| *more > 0) {
         lines.push(format!("{more} more: -o json shows all"));
     }
     lines.join(&format!("\n{:NAME_WIDTH$}", ""))
@@ -412,6 +423,23 @@ mod tests {
         ] {
             assert!(!reach_advice(&reach).contains("restart"));
         }
+    }
+
+    #[test]
+    fn a_peer_without_links_first_shows_the_address_that_has_worked() {
+        let failed = |peer_id: &'static [u8], error: &str| BootstrapAddress {
+            peer_id: peer_id.into(),
+            failures: 1,
+            last_error: error.to_owned(),
+            ..BootstrapAddress::default()
+        };
+        let addresses = vec![failed(b"", "timed out"), failed(b"office", "refused")];
+        let mut out = Vec::new();
+        let mut err = Vec::new();
+        let console = Console::plain("test", &mut out, &mut err);
+        let offline = Status { bootstrap: addresses, ..Status::default() };
+        assert!(bootstrap(&console, &offline).starts_with("refused (once)\n"));
+        assert_eq!(bootstrap(&console, &Status { peers_linked: 1, ..offline }), "timed out (once)");
     }
 
     #[test]
