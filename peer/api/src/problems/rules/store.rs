@@ -10,6 +10,12 @@ use crate::problems::facts::Facts;
 /// a large shared disk is plenty for a small store, so the free space must also be less than the store's
 /// size, or than this. Guess.
 const AMPLE_BYTES: u64 = 1 << 30;
+/// With less room for transactions than this, the store counts itself as full. A small write still succeeds,
+/// and ends the store's fault until the next refusal.
+const FULL_ROOM_BYTES: u64 = 1 << 20;
+/// The store keeps some megabytes free, so a small disk refuses transactions long before it is nine tenths
+/// full. Below this room, the room counts instead of the free space. Guess.
+const SMALL_ROOM_BYTES: u64 = 64 << 20;
 
 const MAKE_ROOM: &str =
     "Enlarge the disk, or move other programs' files off it. Leave the peer's own files alone.";
@@ -34,6 +40,9 @@ fn refuses(facts: &Facts) -> Option<Problem> {
     let room = facts.status.room.as_ref();
     let (message, step) = if room.is_some_and(|room| room.measured && room.free_bytes == 0) {
         (format!("{name} cannot store transactions, because its disk is full."), MAKE_ROOM)
+    } else if fault.is_empty() && room.is_some_and(|room| room.measured && room.free_bytes < FULL_ROOM_BYTES)
+    {
+        (format!("{name} refuses all but small transactions, because its disk is full."), MAKE_ROOM)
     } else if fault.is_empty() {
         let size = room.map(|room| room.unfetched_body_bytes).filter(|size| *size > 0)?;
         let detail = format!("it does not fetch one of {}", bytes(size));
@@ -55,8 +64,15 @@ fn nearly_full(facts: &Facts) -> Option<Problem> {
         explain(facts, &start, &room.compaction_fault, "compaction")
     } else {
         let ample_bytes = AMPLE_BYTES.max(facts.status.store_bytes);
-        let disk = facts.disk.filter(|disk| disk.free_bytes < ample_bytes.min(disk.size_bytes / 10))?;
-        format!("The disk of {name} is {}% full.", 100 - 100 * disk.free_bytes / disk.size_bytes)
+        let disk = facts.disk?;
+        let tenth = disk.size_bytes / 10;
+        if disk.free_bytes < ample_bytes.min(tenth) {
+            format!("The disk of {name} is {}% full.", 100 - 100 * disk.free_bytes / disk.size_bytes)
+        } else {
+            let room = room.filter(|room| room.measured && room.free_bytes < SMALL_ROOM_BYTES.min(tenth))?;
+            let percent = 100 * room.free_bytes / disk.size_bytes;
+            format!("Only {percent}% of the disk of {name} is left for transactions.")
+        }
     };
     Some(Problem::new(Code::DiskNearlyFull, name, message).with_step(MAKE_ROOM))
 }
