@@ -9,7 +9,8 @@ use clap::Args;
 use serde::Serialize;
 use sorcha_cli::text::{self, duration};
 use sorcha_cli::{Cell, Console, Failure, Format, Tone, escape, progress};
-use sorcha_proto::v1::{Trace, TraceRequest, Transaction};
+use sorcha_proto::v1::{GetRegisterRequest, ListMembersRequest, Trace, TraceRequest, Transaction};
+use sorcha_settings::HOLDERS_MAX;
 use sorcha_text::peer_name;
 
 use crate::client::{Client, PeerConnector};
@@ -30,8 +31,8 @@ pub struct TraceArgs {
     /// How long to wait for other peers to report whether they have the transaction
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "1s")]
     pub wait: Duration,
-    /// Query every reachable peer, and show the full path that the transaction took. Partners' peers are
-    /// asked only whether they have it
+    /// Query every reachable peer, and show the full path that the transaction took. Partners' peers, and
+    /// the other machines of a network without an operator, are asked only whether they have it
     #[arg(long)]
     pub all: bool,
 }
@@ -40,7 +41,9 @@ pub struct TraceArgs {
 #[derive(Debug, Clone, Serialize)]
 pub struct PeerTrace {
     pub peer: String,
-    /// `None` if the peer has not answered or does not hold the transaction.
+    /// Whether the peer is known to hold the transaction.
+    pub holds: bool,
+    /// `None` if the peer has not answered, does not hold the transaction, or was asked only whether it does.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub trace: Option<Trace>,
     /// Why there is no trace.
@@ -179,8 +182,8 @@ pub async fn everywhere<A: PeerConnector>(
                 Ok::<_, Failure>(trace)
             };
             answers.push(match reading.await {
-                Ok(trace) => PeerTrace { peer, trace: Some(trace), error: String::new() },
-                Err(failure) => PeerTrace { peer, trace: None, error: failure.to_string() },
+                Ok(trace) => PeerTrace { peer, holds: true, trace: Some(trace), error: String::new() },
+                Err(failure) => PeerTrace { peer, holds: false, trace: None, error: failure.to_string() },
             });
         }
         answers
@@ -188,7 +191,7 @@ pub async fn everywhere<A: PeerConnector>(
     let mut answers = progress::shown("asking all peers", asking).await;
     answers
         .sort_by_key(|answer| answer.trace.as_ref().map_or(u64::MAX, |trace| header(trace).received_unix_ms));
-    show(&answers, &partners, format, console)?;
+    show(&answers, &partners, &Cell::toned("no", Tone::Bad), format, console)?;
     if answers.iter().all(|answer| answer.trace.is_none()) {
         let message = format!("none of {} peers holds {}", answers.len(), escape::text(&args.id));
         return Err(Failure::Refused(message));
@@ -196,9 +199,51 @@ pub async fn everywhere<A: PeerConnector>(
     Ok(())
 }
 
+/// `trace --all` where the command can call only one peer. That peer must hold the transaction, and asks the
+/// others whether they do.
+pub async fn through_peer(
+    connector: &impl PeerConnector,
+    args: &TraceArgs,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let id = TypedId::parse(&args.id)?;
+    let client = connector.connect().await?;
+    let asking = async { read_trace(&client, id.bytes(&client).await?, args.wait).await };
+    let trace = progress::shown("asking all peers", asking).await?;
+    let own_uri = client.own_uri().await?;
+    let mut members = client.answer(client.node().list_members(ListMembersRequest {})).await?.members;
+    members.retain(|member| member.state != "removed" && member.uri != own_uri);
+    let transaction = header(&trace);
+    let uris = if transaction.private {
+        let request = GetRegisterRequest { name: transaction.register };
+        client.answer(client.node().get_register(request)).await?.members
+    } else {
+        members.iter().map(|member| member.uri.clone()).collect()
+    };
+    let describe = |uri: &String| {
+        let holds = trace.holders.contains(uri);
+        let error = match members.iter().find(|member| member.uri == *uri) {
+            _ if holds => "",
+            Some(member) if member.state == "away" => "it is away",
+            Some(member) if member.linked && trace.holders.len() < HOLDERS_MAX as usize => {
+                "it has not confirmed it"
+            }
+            _ => "it was not asked",
+        };
+        PeerTrace { peer: peer_name(uri, &own_uri).to_owned(), holds, trace: None, error: error.to_owned() }
+    };
+    let mut answers: Vec<PeerTrace> = uris.iter().filter(|uri| **uri != own_uri).map(describe).collect();
+    let peer = peer_name(&own_uri, &own_uri).to_owned();
+    answers.insert(0, PeerTrace { peer, holds: true, trace: Some(trace), error: String::new() });
+    let unconfirmed = Cell::toned("unknown", Tone::Warning);
+    show(&answers, &Partners { own_uri, ..Partners::default() }, &unconfirmed, connector.output(), console)
+}
+
+/// `unconfirmed`: what the table says of a peer that is not known to hold the transaction.
 fn show(
     answers: &[PeerTrace],
     partners: &Partners,
+    unconfirmed: &Cell,
     format: Format,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
@@ -230,7 +275,7 @@ fn show(
         None => {
             vec![
                 Cell::new(&answer.peer),
-                Cell::toned("no", Tone::Bad),
+                if answer.holds { Cell::toned("yes", Tone::Good) } else { unconfirmed.clone() },
                 Cell::new("-"),
                 Cell::new(&answer.error),
             ]

@@ -30,6 +30,10 @@ pub const DENIED_FILE: &str = "denied";
 /// (docs/operating/partners.md).
 pub const PARTNERS_FILE: &str = "partners";
 
+/// First line of every configuration file that local mode writes.
+pub const LOCAL_MODE_HEADING: &str =
+    "# Written by `sorcha-operator local`; changes made here are overwritten.\n";
+
 /// The address of the local API that commands call by default.
 pub const API_DEFAULT: &str = "127.0.0.1:7451";
 

@@ -4,7 +4,7 @@
 
 use jiff::Timestamp;
 use sorcha_cli::Failure;
-use sorcha_config::PARTNERS_FILE;
+use sorcha_config::{LOCAL_MODE_HEADING, PARTNERS_FILE};
 use sorcha_crds::{Partner, PartnerFile};
 use sorcha_operator_plan::partners::ADDRESSES_SHOWN;
 use sorcha_operator_plan::processes::ProcessPlan;
@@ -16,9 +16,6 @@ use super::certificates::{WantedIdentity, write_retired_roots};
 use super::event::Event;
 use super::replaced_roots::{self, parse_roots};
 use super::state::{PeerFolder, StateDirectory, create_directory, write_if_changed};
-
-/// First line of every `peer.yaml`.
-const HEADING: &str = "# Written by `sorcha-operator local`; changes made here are overwritten.\n";
 
 /// Writes what has changed. Returns the events of replaced roots and renewed certificates.
 pub(super) fn write_plan(
@@ -37,7 +34,7 @@ pub(super) fn write_plan(
     for process in plan.peers.iter().chain(&plan.leaving) {
         let folder = PeerFolder(&process.directory);
         create_directory(&folder.state())?;
-        let config = format!("{HEADING}{}", process.config.to_yaml());
+        let config = format!("{LOCAL_MODE_HEADING}{}", process.config.to_yaml());
         write_if_changed(&folder.config(), config.as_bytes(), 0o644)?;
         write_if_changed(&folder.denied(), denied.as_bytes(), 0o644)?;
         write_if_changed(&folder.config().with_file_name(PARTNERS_FILE), process.partners.as_bytes(), 0o644)?;

@@ -294,8 +294,8 @@ impl Command {
                 }
             }
             Self::Status(args) if args.calls_local_network(options) => Target::LocalNetwork,
-            Self::Trace(TraceArgs { all: true, .. })
-            | Self::Bans { all: true }
+            Self::Trace(args) if args.all && options.selects_local_network() => Target::LocalNetwork,
+            Self::Bans { all: true }
             | Self::Ban(bans::LocalBanArgs { all: true, .. })
             | Self::Unban(bans::LocalUnbanArgs { all: true, .. })
             | Self::Bundle(bundle::LocalBundleArgs { all: true, .. }) => Target::LocalNetwork,

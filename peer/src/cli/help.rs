@@ -143,7 +143,7 @@ nothing and exit with code 2.
       Act on this machine's peer, unless you give a path. `preflight` and `cert show` also obey --peer.
   dashboard, bundle
       Act on the peer of --peer, or on the admin port 127.0.0.1:7452. For another peer, give --admin.
-  ban, unban, bans, trace and bundle with --all
+  ban, unban, bans and bundle with --all
       Act on the peers in local mode. For another peer, leave out --all.
 
 If only SORCHA_API selects another peer, the command warns and continues. The commands of the first group stop even then, unless --config \

@@ -45,9 +45,11 @@ use sorcha_client::{
     cursors, drain, events, export, get, links, members, outbox, ping, registers, search, submit, tail,
     trace, wait,
 };
+use sorcha_config::LoadedConfig;
 
 use self::command::{Cli, Command, ConfigCommand, StoreCommand};
 use self::config_file::FILE_DEFAULT;
+use crate::run::ConfigSource;
 
 /// Runs the command line of this process.
 pub fn main() -> ExitCode {
@@ -92,6 +94,9 @@ fn dispatch(cli: Cli, console: &mut Console<'_>) -> Result<(), Failure> {
         }),
         Command::Get(args) => block_on(get::get(&options, &args, console)),
         Command::Search(args) => block_on(search::search(&options, &args, console)),
+        Command::Trace(args) if args.all && !options.selects_local_network() => {
+            block_on(trace::through_peer(&options, &args, console))
+        }
         Command::Trace(args) if args.all => {
             let peers = options.for_each_peer()?;
             block_on(trace::everywhere(peers, &args, format, console))
@@ -162,9 +167,15 @@ fn start(config: Option<PathBuf>) -> Result<(), Failure> {
 }
 
 fn run_peer(config: &Path, name: Option<&str>) -> Result<(), Failure> {
+    let source =
+        ConfigSource { path: config.to_owned(), name: name.map(str::to_owned), load: load_for_start };
+    crate::run::run(&source, config == Path::new(FILE_DEFAULT))
+}
+
+fn load_for_start(config: &Path, name: Option<&str>) -> Result<(LoadedConfig, [u8; 32]), Failure> {
     let (loaded, sha256) = config_file::load_with_digest(config, name, sorcha_config::Mode::Strict)?;
     if loaded.mode == sorcha_config::Mode::Strict {
         referenced_files::check_start(&loaded.config, config)?;
     }
-    crate::run::run(config, config == Path::new(FILE_DEFAULT), loaded, sha256)
+    Ok((loaded, sha256))
 }

@@ -89,6 +89,14 @@ impl GlobalOptions {
         network.peers.iter().any(|peer| own_peer::reaches(&address.to_string(), &peer.api))
     }
 
+    /// Whether these options stand for a network of local mode, whose peers `--all` can call one by one.
+    pub(super) fn selects_local_network(&self) -> bool {
+        if self.is_typed("--api") {
+            return self.is_in_local_network();
+        }
+        self.peer.is_some() || local_network::has_network(self.endpoints.as_deref())
+    }
+
     /// The peer of a local network that `--peer` names.
     pub(super) fn local_peer(&self) -> Result<LocalPeer, Failure> {
         local_network::find_peer(self.peer.as_deref().unwrap_or_default(), self.endpoints.as_deref())

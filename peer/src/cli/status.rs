@@ -13,7 +13,7 @@ use sorcha_problems::Problem;
 
 use super::membership::has_service;
 use super::options::GlobalOptions;
-use super::{config_file, local_network, network_status, next_steps};
+use super::{config_file, network_status, next_steps};
 
 #[derive(Debug, Args)]
 pub(super) struct StatusArgs {
@@ -35,10 +35,7 @@ impl StatusArgs {
     /// Whether the command calls each peer of a local network itself. In any other network, the selected peer
     /// asks the others.
     pub(super) fn calls_local_network(&self, options: &GlobalOptions) -> bool {
-        if options.is_typed("--api") {
-            return self.all && options.is_in_local_network();
-        }
-        self.all && (options.peer.is_some() || local_network::has_network(options.endpoints.as_deref()))
+        self.all && options.selects_local_network()
     }
 }
 

@@ -6,6 +6,7 @@ use sorcha_config::{Config, Setting};
 use sorcha_peer_node::handle::ConfigWarning;
 use sorcha_pki::SpiffeId;
 
+use super::config_edits::ConfigSource;
 use super::error::RunError;
 
 /// The configuration file, for the admin page and the operator.
@@ -13,6 +14,8 @@ use super::error::RunError;
 pub(crate) struct ConfigFile {
     /// Its absolute path, if commands need `--config` to find it.
     pub custom_path: Option<PathBuf>,
+    /// Set if the peer watches the file for edits.
+    pub watched: Option<ConfigSource>,
     /// SHA-256 of the file.
     pub sha256: [u8; 32],
     /// All settings with their sources.

@@ -1,5 +1,6 @@
-//! Keeps the peer's status current about mistakes in the files that may change while it runs: the lists of
-//! applications, `partners`, the roots, the token and the advertised addresses. Also reports damaged bans.
+//! Keeps the peer's status current about mistakes in the files that may change while it runs: its
+//! configuration, the lists of applications, `partners`, the roots, the token and the advertised addresses.
+//! Also reports damaged bans.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -24,7 +25,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Warnings about one file. Further ones appear when these are corrected.
 const WARNINGS_PER_FILE_MAX: usize = 8;
 
-/// Reports the warnings about the files after those about the settings, which do not change. Never ends.
+/// Reports the warnings about the files together with those of the start. Never ends.
 pub(super) fn report(config: &Config, file: &ConfigFile, parts: &Parts) -> impl Future<Output = ()> + use<> {
     let listen = config.listen.clone();
     let file = file.clone();
@@ -47,7 +48,8 @@ fn find_warnings(
     tls: &TlsState,
 ) -> Vec<ConfigWarning> {
     let is_known = |name: &str| node.store().private_names().founded(name).is_some();
-    let mut all = file.warnings.clone();
+    let edit = file.watched.as_ref().and_then(|source| source.find_edit(&file.sha256, &file.settings));
+    let mut all: Vec<ConfigWarning> = edit.into_iter().chain(file.warnings.iter().cloned()).collect();
     all.extend(find_lost_root(tls, node.store()));
     all.extend(find_lost_bans(node.state_directory()).map(ConfigWarning::public));
     let mut add = |path: &Path, classify: fn(String) -> ConfigWarning, warnings: Vec<String>| {

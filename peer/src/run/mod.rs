@@ -5,6 +5,7 @@ mod addresses_file;
 mod admin_token;
 mod apis;
 mod backup;
+mod config_edits;
 mod config_file;
 mod error;
 mod file_warnings;
@@ -13,7 +14,6 @@ mod signals;
 mod tasks;
 
 use std::ops::ControlFlow;
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use sorcha_cli::console::Failure;
@@ -23,6 +23,7 @@ use sorcha_peer_node::certificates::sources::CertificateSources;
 use sorcha_peer_node::handle::{ConfigWarning, NodeHandle};
 use tokio::runtime::{Builder, Runtime};
 
+pub(crate) use self::config_edits::ConfigSource;
 pub(crate) use self::config_file::ConfigFile;
 use self::config_file::spiffe_id;
 pub use self::error::RunError;
@@ -38,15 +39,12 @@ const BLOCKING_THREADS_MAX: usize = 16;
 /// within a second, and applications should not wait longer for a network that is down).
 const FIRST_CERTIFICATE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Runs a peer with the configuration in `file` until a stop is requested.
-pub(crate) fn run(
-    file: &Path,
-    is_default_file: bool,
-    loaded: LoadedConfig,
-    sha256: [u8; 32],
-) -> Result<(), Failure> {
+/// Runs a peer with the configuration from `source` until a stop is requested.
+pub(crate) fn run(source: &ConfigSource, is_default_file: bool) -> Result<(), Failure> {
+    let file = &source.path;
+    let (loaded, sha256) = (source.load)(file, source.name.as_deref())?;
     sorcha_cli::limits::raise_open_files();
-    let LoadedConfig { config, warnings, settings, .. } = loaded;
+    let LoadedConfig { config, mode, warnings, settings } = loaded;
     log::init(&config.log.level, config.log.format)
         .map_err(|problem| Failure::Usage(format!("{}: {problem}", file.display())))?;
     for warning in &warnings {
@@ -60,6 +58,7 @@ pub(crate) fn run(
     let custom_path = std::path::absolute(file).ok().filter(|path| !is_default_file && path.is_file());
     let file = ConfigFile {
         custom_path,
+        watched: source.is_edited_by_hand(mode).then(|| source.clone()),
         sha256,
         settings,
         warnings,

@@ -1,7 +1,7 @@
 //! Files that people write beside peer.yaml take what it takes, and a check reads every file that they name.
 
 use anyhow::ensure;
-use sorcha_e2e::client::SOON;
+use sorcha_e2e::client::{SOON, await_answer, items, text};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::programs::{self, ProgramOutput};
 use sorcha_e2e::wait;
@@ -82,6 +82,29 @@ fn doubts_about_applications_and_partners_are_in_the_check_and_in_the_status_unt
     std::fs::remove_file(&partners)?;
     wait::until("the warnings are gone", SOON, || (warnings()? == "[]").then_some(()))?;
     Ok(())
+}
+
+#[test]
+fn an_edit_of_the_configuration_is_a_problem_until_the_peer_has_restarted_with_it() -> anyhow::Result<()> {
+    let peer = Solo::prepare("alice")?;
+    let running = peer.start()?;
+    let await_fault = |expected: &str| {
+        await_answer(&peer, "/v1/problems", |list| {
+            let fault = items(&list["problems"]).iter().find(|problem| problem["code"] == "ConfigFaulty");
+            fault.map_or(expected.is_empty(), |fault| {
+                !expected.is_empty() && text(&fault["message"]).contains(expected)
+            })
+        })
+    };
+    peer.configure("retention: {agge: 30d}\n")?;
+    await_fault("would not start again")?;
+    peer.configure("# Only a comment is new.\n")?;
+    await_fault("")?;
+    peer.configure("retention: {age: 30d}\n")?;
+    await_fault("the change of retention.age needs a restart")?;
+    running.stop()?;
+    let _running = peer.start()?;
+    await_fault("").map(drop)
 }
 
 #[test]
