@@ -31,6 +31,7 @@ const JSON_MESSAGES: &[(&str, &str)] = &[
     ("OpenRegisters", "OpenRegisters"),
     ("OriginGap", "OriginGap"),
     ("MemberInfo", "Member"),
+    ("MemberProblem", "MemberProblem"),
     ("MembersResponse", "Members"),
     ("Mute", "Mute"),
     ("Outbox", "Outbox"),
@@ -115,6 +116,10 @@ const JSON_FIELDS: &[(&str, &str)] = &[
     (
         "SubmitResponse.other_register",
         r#"#[serde(skip_serializing_if = "Option::is_none")] #[schemars(with = "String")]"#,
+    ),
+    (
+        "MemberInfo.undelivered",
+        r#"#[serde(skip_serializing_if = "Option::is_none")] #[schemars(with = "u64")]"#,
     ),
     ("ErasureInfo.not_held", r#"#[serde(skip_serializing_if = "Vec::is_empty")]"#),
     ("RegisterInfo.withdrawal", r#"#[serde(skip_serializing_if = "String::is_empty")]"#),

@@ -1,6 +1,6 @@
 //! Converts problems to protobuf and back.
 
-use sorcha_problems::{Command, Problem, Severity};
+use sorcha_problems::{Command, OwnerView, Problem, Severity};
 
 use crate::v1;
 
@@ -35,6 +35,7 @@ impl From<v1::Problem> for Problem {
             seen_by: problem.seen_by,
             muted_until_unix_ms: problem.muted_until_unix_ms,
             private: problem.private,
+            owner_view: OwnerView::Nothing,
         }
     }
 }

@@ -215,6 +215,55 @@ groups:
       description: >-
         Peer {{ $labels.member }} of network {{ $labels.network }} has been unreachable for {{ $value | humanizeDuration }}.
       runbook_url: docs/runbooks.md#sorchamemberaway
+  # The problems of the members that Prometheus does not scrape itself, from the reports of the last ten minutes. One series stands
+  # for all peers that have such a report, and a mute at any of them applies.
+  - record: sorcha:member_problems
+    expr: |
+      max by (network, member, code, severity) (
+        (sorcha_member_problems{muted="false"} and on (job, instance, member) time() - sorcha_member_reported_timestamp_seconds < 600)
+          * on (job, instance) group_left (network) sorcha_peer_info
+      ) unless on (network, member, code) (
+        (sorcha_member_problems{muted="true"} unless on (job, instance, member, code) sorcha_member_problems{muted="false"})
+          * on (job, instance) group_left (network) sorcha_peer_info
+          and on (job, instance, member) time() - sorcha_member_reported_timestamp_seconds < 600
+      ) unless on (network, member) label_replace(sorcha_peer_info, "member", "$1", "name", "(.*)")
+  - alert: SorchaMemberFailing
+    expr: sum by (network, member, code) (sorcha:member_problems{severity="error"})
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: A machine reports an error.
+      description: >-
+        Peer {{ $labels.member }} of network {{ $labels.network }} has had the error {{ $labels.code }} for 5 minutes. Run
+        sorcha-peer status --all for the next step.
+      runbook_url: docs/runbooks.md#sorchamemberfailing
+  - alert: SorchaMemberProblem
+    expr: |
+      sum by (network, member, code) (sorcha:member_problems)
+        unless on (network, member, code) ALERTS{alertname="SorchaMemberFailing", alertstate="firing"}
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: A machine reports a problem.
+      description: >-
+        Peer {{ $labels.member }} of network {{ $labels.network }} has had the problem {{ $labels.code }} for 15 minutes. Run
+        sorcha-peer status --all for the next step.
+      runbook_url: docs/runbooks.md#sorchamemberproblem
+  # Two offices may share different private registers with a member, so the larger count of both applies.
+  - alert: SorchaMemberBehind
+    expr: |
+      max by (network, member) (
+        (sorcha_member_behind and on (job, instance, member) sorcha_peer_member_away_seconds == 0)
+          * on (job, instance) group_left (network) sorcha_peer_info
+      ) > 1000
+    for: 1h
+    labels: {severity: warning}
+    annotations:
+      summary: A connected machine does not catch up.
+      description: >-
+        Peer {{ $labels.member }} of network {{ $labels.network }} has lacked more than 1000 transactions for an hour. It now
+        lacks {{ $value }}.
+      runbook_url: docs/runbooks.md#sorchamemberbehind
   # A range of 15 minutes also matches a series that has just begun. The offset requires a sample from before that range.
   - alert: SorchaSubscriberBehind
     expr: |

@@ -1,5 +1,5 @@
-//! The command `members`: lists the peers that belong to the network, which of them are away, how far each is
-//! behind, and which are issuers.
+//! The command `members`: lists the peers that belong to the network, which of them are away, which are
+//! issuers, and what each reports of itself.
 
 use sorcha_cli::{Cell, Console, Failure, Format, Tone, escape, text};
 use sorcha_proto::v1::{ListMembersRequest, MemberInfo};
@@ -18,7 +18,7 @@ pub async fn members(connector: &impl PeerConnector, console: &mut Console<'_>) 
         || answer.members.iter().all(|member| member.uri == own || member.state == "removed");
     let row = |member: &MemberInfo| {
         let time = |unix_ms| Cell::new(if unix_ms == 0 { String::new() } else { text::second(unix_ms) });
-        let behind = if member.partial {
+        let behind = if member.partial && member.behind == 0 {
             "partial".to_owned()
         } else if (member.reported && is_compared) || member.behind > 0 {
             member.behind.to_string()
@@ -33,13 +33,33 @@ pub async fn members(connector: &impl PeerConnector, console: &mut Console<'_>) 
             }),
             state_cell(member),
             time(member.since_unix_ms),
+            Cell::new(&member.version),
             Cell::new(behind),
+            Cell::new(
+                member.undelivered.filter(|_| member.reported).map_or_default(|count| count.to_string()),
+            ),
+            Cell::new(if member.disk_size_bytes == 0 {
+                String::new()
+            } else {
+                text::bytes(member.disk_free_bytes)
+            }),
             Cell::new(if member.issuer { "yes" } else { "" }),
             time(member.certificate_not_after_unix_ms),
             problem_cell(member),
         ]
     };
-    let head = ["NAME", "STATE", "SINCE", "BEHIND", "ISSUER", "CERTIFICATE UNTIL", "PROBLEM"];
+    let head = [
+        "NAME",
+        "STATE",
+        "SINCE",
+        "VERSION",
+        "BEHIND",
+        "UNDELIVERED",
+        "DISK FREE",
+        "ISSUER",
+        "CERTIFICATE UNTIL",
+        "PROBLEM",
+    ];
     print_list(console, connector.output(), &answer, &answer.members, "there is no member", &head, row)?;
     if connector.output() == Format::Table && !answer.warning.is_empty() {
         writeln!(console.err, "{}", console.tone(Tone::Warning, &escape::text(&answer.warning)))?;
@@ -64,10 +84,17 @@ fn state_cell(member: &MemberInfo) -> Cell {
 
 /// What the member has reported. An empty cell would claim that a silent member has no problem.
 fn problem_cell(member: &MemberInfo) -> Cell {
+    let mut unmuted = member.problems.iter().filter(|problem| !problem.muted);
     if member.problem.is_empty() && !member.reported && member.state != "removed" {
-        return Cell::toned("unknown", Tone::Dim);
+        return match unmuted.next() {
+            Some(last) => Cell::toned(format!("unknown, was {}", last.code), Tone::Warning),
+            None => Cell::toned("unknown", Tone::Dim),
+        };
     }
-    Cell::toned(&member.problem, Tone::Bad)
+    match unmuted.skip(1).count() {
+        0 => Cell::toned(&member.problem, Tone::Bad),
+        more => Cell::toned(format!("{} (and {more} more)", member.problem), Tone::Bad),
+    }
 }
 
 #[cfg(test)]

@@ -14,5 +14,5 @@ pub mod wording;
 pub use code::{Code, Severity};
 pub use command::{Command, Program, adapt_quoted_commands};
 pub use list::{SEEN_BY_MAX, health, merge, public_forms, sort, summary};
-pub use problem::{OPERATOR_BACKUP, Problem};
+pub use problem::{OPERATOR_BACKUP, OwnerView, Problem};
 pub use reported::accept_reported;

@@ -31,6 +31,33 @@ pub struct Problem {
     pub muted_until_unix_ms: u64,
     /// Whether it reveals something about a private register. See [`public_forms`](crate::public_forms).
     pub private: bool,
+    /// Matters only if the problem is private. The APIs do not carry it.
+    pub owner_view: OwnerView,
+}
+
+/// What another peer learns of a private problem, if it owns private registers of the peer with the problem.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum OwnerView {
+    /// No more than any other peer.
+    #[default]
+    Nothing,
+    /// The code, if it owns a register that matches one of these patterns. The subject and the sentences may
+    /// name other registers.
+    Code(Vec<String>),
+    /// The whole problem, if it owns all of these registers.
+    Whole(Vec<String>),
+}
+
+impl OwnerView {
+    /// The code, for the owner of any register.
+    pub fn code_for_any() -> Self {
+        Self::Code(vec!["*".to_owned()])
+    }
+
+    /// The whole problem, for the owners of the register with this full name.
+    pub fn whole_for(register: &str) -> Self {
+        Self::Whole(vec![register.to_owned()])
+    }
 }
 
 impl Problem {
@@ -85,6 +112,12 @@ impl Problem {
     #[must_use]
     pub fn private_if(self, private: bool) -> Self {
         Self { private, ..self }
+    }
+
+    /// Sets what the owners of private registers learn of the problem.
+    #[must_use]
+    pub fn for_owners(self, owner_view: OwnerView) -> Self {
+        Self { owner_view, ..self }
     }
 
     /// Whether the problem has this code.

@@ -16,6 +16,7 @@ mod dev;
 mod export;
 mod failover;
 mod first_certificate;
+mod head_office;
 mod ingest;
 mod joining;
 mod local_authority;

@@ -222,14 +222,14 @@ fn alerts_and_dashboards_arrive_as_they_are_in_the_files() -> anyhow::Result<()>
         let wanted: Value = serde_json::from_str(&wanted)?;
         ensure!(rule["spec"]["groups"] == wanted, "the alerts are not those of the file");
         let held = of_kind(&objects, "ConfigMap");
-        for name in ["applications", "network", "operator", "peer"] {
+        for name in ["applications", "machines", "network", "operator", "peer"] {
             let key = format!("sorcha-{name}.json");
             let text = held.iter().find_map(|map| map["data"][&key].as_str());
             let page: Value = serde_json::from_str(text.with_context(|| format!("no {key}"))?)?;
             ensure!(page == prometheus::dashboard(name)?, "{key} is not the file");
         }
         let found = held.iter().filter(|map| map["metadata"]["labels"]["grafana_dashboard"] == "1").count();
-        ensure!(found == 4, "Grafana's sidecar finds {found} dashboards");
+        ensure!(found == 5, "Grafana's sidecar finds {found} dashboards");
         Ok(())
     })
 }

@@ -136,8 +136,9 @@ impl Partners {
         };
         let has_indirect = answers.iter().any(|(domain, partner)| is_indirect(domain, partner));
         let requests = asked.into_iter().map(|(peer, is_first)| async move {
-            let request = ask_peer(transport, peer, has_indirect && is_first);
-            Some((peer, timeout(ANSWER_TIMEOUT_MAX, request).await.ok()??.1))
+            let of_linked_peers = has_indirect && is_first;
+            let request = v1::ReportRequest { of_linked_peers, form: v1::ReportForm::Public.into() };
+            Some((peer, timeout(ANSWER_TIMEOUT_MAX, ask_peer(transport, peer, request)).await.ok()??.1))
         });
         let mut passed_on = BTreeMap::new();
         for (peer, reports) in join_all(requests).await.into_iter().flatten() {

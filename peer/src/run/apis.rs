@@ -94,8 +94,8 @@ impl ApiListeners {
             backup::spawn_writer(config.backup.clone(), BackupService::of_local_api(&api), stopping.clone());
         }
         spawn_essential("problems", monitor_problems(api.clone()));
+        let state = AdminState { api: api.clone(), metrics: metrics.clone() };
         let dashboard = dashboard::routes(api, &file.settings);
-        let state = AdminState { node: node.clone(), metrics: metrics.clone(), readiness: readiness.clone() };
         let admin =
             spawn_essential("admin port", serve_admin(self.admin, auth, state, dashboard, stopping.clone()));
         Ok(ApiServers { local, admin, applications })

@@ -31,7 +31,7 @@ fn known() -> anyhow::Result<BTreeSet<String>> {
 fn named(text: &str) -> BTreeSet<&str> {
     let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
     let ours = |word: &&str| {
-        let is_figure = ["sorcha_peer_", "sorcha_operator_", "sorcha_bridge_", "process_"]
+        let is_figure = ["sorcha_peer_", "sorcha_member_", "sorcha_operator_", "sorcha_bridge_", "process_"]
             .iter()
             .any(|start| word.starts_with(start));
         is_figure && !word.ends_with('_')
@@ -55,10 +55,11 @@ fn alerts_dashboards_and_documents_name_figures_that_exist() -> anyhow::Result<(
     let recorded: Vec<&str> = rules.iter().filter_map(|rule| rule["record"].as_str()).collect();
     for rule in &rules {
         let query = rule["expr"].as_str().unwrap_or_default();
-        ensure!(!named(query).is_empty(), "no figure in {query}");
+        let is_recorded = recorded.iter().any(|name| query.contains(name));
+        ensure!(is_recorded || !named(query).is_empty(), "no figure in {query}");
         wrong.extend(unknown(&known, query));
     }
-    for name in ["applications", "network", "operator", "peer"] {
+    for name in ["applications", "machines", "network", "operator", "peer"] {
         let dashboard = dashboard(name)?;
         for (title, query) in queries(&dashboard, &[]) {
             let is_recorded = recorded.iter().any(|name| query.contains(name));

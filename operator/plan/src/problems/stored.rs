@@ -79,6 +79,6 @@ pub(super) fn from_entry(entry: &ProblemStatus) -> Problem {
         command: Command::parse(&command),
         seen_by: vec![reported_by],
         muted_until_unix_ms: unix_ms(muted_until),
-        private: false,
+        ..Problem::default()
     }
 }

@@ -7,10 +7,10 @@ use sorcha_peer_identity::tls::Credentials;
 use sorcha_peer_net::transport::Transport;
 use sorcha_peer_node::handle::NodeHandle;
 use sorcha_peer_node::partners::{PartnerAnswers, Partners};
+use sorcha_peer_node::presence::lag::count_open;
 use sorcha_proto::v1;
 use sorcha_registers::trust_domain_of;
 
-use super::members::count;
 use crate::error::ApiError;
 use crate::store_reads::read_store;
 
@@ -89,7 +89,10 @@ async fn lag(node: &NodeHandle, held: u64, answers: &PartnerAnswers<'_>) -> Resu
         answers.reports.iter().filter(|(peer, _)| !peer.is_partial && !node.registers().is_partial());
     let Some((_, best)) = comparable.max_by_key(|(_, report)| report.transactions) else { return Ok(None) };
     let floor = best.floor_unix_ms;
-    let removed =
-        if floor == 0 { 0 } else { read_store(node.store(), move |store| count(store, 0, floor)).await? };
+    let removed = if floor == 0 {
+        0
+    } else {
+        read_store(node.store(), move |store| count_open(store, 0, floor)).await?
+    };
     Ok(Some(held.saturating_sub(removed).saturating_sub(best.transactions)))
 }

@@ -13,6 +13,7 @@ use sorcha_peer_core::view::{DuplicateView, OutboxView};
 use sorcha_peer_node::handle::ConfigWarning;
 use sorcha_peer_node::telemetry::readiness::Exclusion;
 use sorcha_peer_store::DiskSpace;
+use sorcha_problems::OwnerView;
 use sorcha_proto::v1;
 
 use crate::ingest::refusals::RefusedSender;
@@ -178,6 +179,7 @@ pub(super) struct CursorFacts {
     pub(super) backlog: Option<Backlog>,
     /// It may read a private register, which its name or its counts would reveal.
     pub(super) is_private: bool,
+    pub(super) owner_view: OwnerView,
 }
 
 /// The unread transactions of a cursor.

@@ -44,7 +44,7 @@ async fn merge_with_other_peers(
 ) -> Result<v1::Problems, ApiError> {
     let mut unknown = list_other_peers(&api.node).await?;
     if let Some(reports) = &api.reports {
-        for (uri, report) in &reports.collect(true).await?.others {
+        for (uri, report) in &reports.collect().await?.others {
             if !report.health.is_empty() && unknown.remove(uri) {
                 problems.extend(report.problems.iter().cloned().map(Problem::from));
                 mutes.extend(report.mutes.iter().cloned().map(Mute::from));

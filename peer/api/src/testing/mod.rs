@@ -266,7 +266,7 @@ pub(crate) async fn serve(
     let (local, local_address) = listener().await;
     let (admin, admin_address) = listener().await;
     let dashboard = crate::dashboard::routes(api.clone(), settings);
-    let state = AdminState { node: api.node.clone(), metrics, readiness: api.readiness.clone() };
+    let state = AdminState { api: api.clone(), metrics };
     let admin = super::serve_admin(admin, auth.clone(), state, dashboard, api.shutdown.clone());
     let servers = tokio::spawn(async move {
         let (local, admin) = tokio::join!(super::serve_local(local, auth, api), admin);

@@ -2,13 +2,14 @@
 //!
 //! Private registers are looked up by their full names (see `sorcha_registers::full_name`).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use sorcha_peer_core::erasure::ErasuresView;
 use sorcha_peer_core::failure_domain::FailureDomain;
 use sorcha_peer_core::register::{RegisterId, SignedDeclaration};
-use sorcha_peer_core::types::PeerId;
+use sorcha_peer_core::sequence::Series;
+use sorcha_peer_core::types::{PeerId, WallTime};
 use sorcha_peer_core::view::RegisterView;
 use sorcha_peer_core::{Input, label};
 
@@ -115,6 +116,18 @@ impl RegisterHandle {
                 remotes.iter().map(list_for).collect()
             })
             .await
+    }
+
+    /// For each private register that this peer does not keep for ever, the time before which retention may
+    /// have removed its transactions.
+    pub(crate) async fn cutoffs(&self) -> Result<BTreeMap<RegisterId, WallTime>, Stopped> {
+        let (retentions, now) = self.queue.inspect(|peer| (peer.view.retentions(), peer.now.wall)).await?;
+        let cutoffs = retentions.into_iter().filter_map(|(series, retention)| {
+            let Series::Private(id) = series else { return None };
+            let age_ms = u64::try_from(retention.age.as_millis()).unwrap_or(u64::MAX);
+            Some((id, WallTime::from_unix_ms(now.as_unix_ms().saturating_sub(age_ms))))
+        });
+        Ok(cutoffs.collect())
     }
 
     /// Waits until no other task changes this private register, and keeps them out until the guard is

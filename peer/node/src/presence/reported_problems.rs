@@ -13,7 +13,7 @@
 
 use prost::Message as _;
 use sorcha_peer_net::transport::printable;
-use sorcha_problems::{Code, Problem, accept_reported, health, public_forms};
+use sorcha_problems::{Code, Problem, accept_reported, health};
 use sorcha_proto::v1;
 
 /// The most problems in a report; the least urgent are left out. Also limits the mutes of a received report.
@@ -31,16 +31,53 @@ const SHOWN_TO_PARTNERS: [Code; 5] = [
     Code::CertificateEnds,
 ];
 
+/// The problems that a peer also reports about other peers, or about the whole network.
+const SEEN_AT_OTHERS: [Code; 7] = [
+    Code::PeerAway,
+    Code::PeerTooOld,
+    Code::PeerBanned,
+    Code::ClockWrong,
+    Code::AuthorityEnds,
+    Code::TooFewIssuers,
+    Code::RemovalUnfinished,
+];
+
+/// Whether the cause of a problem is at the peer `reporter`. Otherwise many peers report the same problem.
+pub fn is_of_reporter(problem: &v1::Problem, reporter: &str) -> bool {
+    problem.subject == reporter || SEEN_AT_OTHERS.iter().all(|code| problem.code != code.as_str())
+}
+
 /// A report with the headline, `problems` and `health` of this peer. The caller fills in the other fields.
-pub(super) fn report_problems(problems: &[Problem], own_name: &str) -> v1::Report {
-    // Hides the details of private problems, and sorts the most urgent problem first.
-    let public = public_forms(problems, own_name);
-    let headline = public.iter().find(|problem| problem.subject == own_name && !problem.is_muted());
+/// `shown`: the problems as the reader of the report may see them, the most urgent first.
+pub(super) fn report_problems(shown: Vec<Problem>, own_name: &str) -> v1::Report {
+    let headline = shown.iter().find(|problem| problem.subject == own_name && !problem.is_muted());
     v1::Report {
         problem: headline.map_or_default(|problem| printable(&problem.message)),
-        problems: take_fitting(public),
-        health: health(problems).to_owned(),
+        health: health(&shown).to_owned(),
+        problems: take_fitting(shown),
         ..v1::Report::default()
+    }
+}
+
+/// Reduces this peer's report to `ReportForm::Brief`. Its size then does not grow with the number of peers
+/// that are away.
+pub(super) fn abridge(report: v1::Report, own_name: &str) -> v1::Report {
+    let own = report.problems.into_iter().filter(|problem| is_of_reporter(problem, own_name));
+    let problems = own.map(|v1::Problem { code, severity, subject, muted_until_unix_ms, .. }| v1::Problem {
+        code,
+        severity,
+        subject,
+        muted_until_unix_ms,
+        ..v1::Problem::default()
+    });
+    v1::Report {
+        problems: problems.collect(),
+        problem: String::new(),
+        mutes: Vec::new(),
+        admin_address: String::new(),
+        root_digests: Vec::new(),
+        spare_paths: None,
+        ..report
     }
 }
 
@@ -71,8 +108,14 @@ pub(super) fn restrict_to_partner(mut report: v1::Report) -> v1::Report {
         let headline = report.problems.iter().find(|problem| is_shown_to_partners(problem));
         report.problem = headline.map_or_default(|problem| problem.message.clone());
     }
-    report.spare_paths = None;
-    remove_problem_list(report)
+    remove_problem_list(v1::Report {
+        spare_paths: None,
+        undelivered: None,
+        disk_size_bytes: 0,
+        disk_free_bytes: 0,
+        registers: Vec::new(),
+        ..report
+    })
 }
 
 fn is_shown_to_partners(problem: &v1::Problem) -> bool {
@@ -100,7 +143,7 @@ pub(super) fn sanitize(report: &mut v1::Report, name: &str) {
 
 #[cfg(test)]
 mod tests {
-    use sorcha_problems::{Command, Program};
+    use sorcha_problems::{Command, Program, public_forms};
 
     use super::*;
 
@@ -111,7 +154,8 @@ mod tests {
             Problem::new(Code::RegisterSingleHolder, "acme/salaries", "acme/salaries has one copy.")
                 .private_if(true),
         ];
-        let report = report_problems(&problems, "berlin");
+        let report = report_problems(public_forms(&problems, "berlin"), "berlin");
+        let report = v1::Report { undelivered: Some(1), disk_size_bytes: 9, disk_free_bytes: 5, ..report };
         assert_eq!(report.problems.len(), 2);
         assert!(!format!("{report:?}").contains("salaries"), "{report:?}");
         assert_eq!(restrict_to_partner(report), v1::Report::default());
@@ -122,20 +166,28 @@ mod tests {
                 ..Problem::new(Code::ClockWrong, subject, message)
             });
         }
-        assert_eq!(restrict_to_partner(report_problems(&problems, "berlin")).problem, "The clock is wrong.");
+        assert_eq!(restrict_to_partner(report_problems(problems, "berlin")).problem, "The clock is wrong.");
+    }
+
+    #[test]
+    fn a_brief_report_stays_small_however_many_peers_are_away() {
+        let mut problems = vec![Problem::new(Code::CursorStuck, "prices", "prices cannot advance.")];
+        problems.extend((0..64).map(|shop| Problem::peer_away(format!("shop-{shop}"), "It is away.")));
+        let brief = abridge(report_problems(problems, "berlin"), "berlin");
+        assert!(brief.problems.len() == 1 && brief.encoded_len() < 50, "{brief:?}");
     }
 
     #[test]
     fn long_problems_do_not_overfill_a_frame() {
         let problems = vec![Problem::new(Code::CursorParked, "billing", "a".repeat(5_000)); 100];
-        assert_eq!(report_problems(&problems, "berlin").problems.len(), 3);
+        assert_eq!(report_problems(problems, "berlin").problems.len(), 3);
     }
 
     #[test]
     fn reported_texts_lose_control_characters_and_harmful_commands() {
         let problem = Problem::new(Code::ClockWrong, "paris", "a\u{1b}b")
             .with_command("Run:", Command::new(Program::Other, ["sudo", "sorcha-peer", "remove", "office"]));
-        let mut report = report_problems(&[problem], "paris");
+        let mut report = report_problems(vec![problem], "paris");
         sanitize(&mut report, "paris");
         let shown = &report.problems[0];
         assert_eq!((shown.message.as_str(), shown.command.as_str()), ("a b", "sorcha-peer status"));

@@ -147,8 +147,9 @@ async fn a_report_reveals_nothing_of_private_transactions() {
     let asking = async {
         loop {
             // The open transaction leaves the outbox; the private one has no other holder, and stays.
-            let round = reports.collect(false).await.expect("it runs");
+            let round = reports.collect().await.expect("it runs");
             if let Some(report) = round.others.values().find(|report| report.outbox == 0) {
+                assert!(report.registers.is_empty() && report.undelivered == Some(0), "{report:?}");
                 return report.transactions;
             }
             sleep(HEARTBEAT / 10).await;

@@ -14,8 +14,8 @@ function state(member) {
 }
 
 function lag(member) {
-  if (member.partial) return ["partial", "quiet"];
   if (member.behind > 0) return `${count(member.behind)} behind`;
+  if (member.partial) return ["partial", "quiet"];
   if (member.state === "removed") return "";
   return member.reported ? "up to date" : ["unknown", "quiet"];
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use sorcha_peer_cursors::failover::ParkedState;
 use sorcha_peer_store::{CursorLag, Store};
+use sorcha_problems::OwnerView;
 use sorcha_proto::v1;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{Instant, timeout};
@@ -71,6 +72,7 @@ impl CursorSampler {
         for (name, cursor) in &mut cursors {
             cursor.is_private = asks_for_private_register(store, name)
                 || (has_private_registers(status) && !names_its_registers(store, name));
+            cursor.owner_view = choose_owner_view(store, name);
         }
         cursors
     }
@@ -123,6 +125,18 @@ fn asks_for_private_register(store: &Store, cursor: &str) -> bool {
         filter.patterns.iter().any(|pattern| pattern.contains('/'))
             || filter.registers.iter().any(|name| store.private_id(name).is_some())
     })
+}
+
+/// The name of a cursor with a pattern, or without a filter, may hint at any register that it reads.
+fn choose_owner_view(store: &Store, cursor: &str) -> OwnerView {
+    let filter = store.cursor_filter(cursor).unwrap_or_default();
+    if !filter.patterns.is_empty() {
+        OwnerView::Code([filter.registers, filter.patterns].concat())
+    } else if filter.registers.is_empty() {
+        OwnerView::code_for_any()
+    } else {
+        OwnerView::Whole(filter.registers.into_iter().filter(|name| name.contains('/')).collect())
+    }
 }
 
 #[cfg(test)]

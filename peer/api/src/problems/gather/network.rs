@@ -13,13 +13,13 @@ use sorcha_peer_core::view::isolation::{has_public_address, is_within_lan};
 use sorcha_peer_core::view::{BootstrapView, PeerView, StatusView};
 use sorcha_peer_node::handle::NodeHandle;
 use sorcha_peer_node::partners::Partners;
+use sorcha_peer_node::presence::lag::count_open;
 use sorcha_peer_node::registers::ShutOut;
 use sorcha_registers::trust_domain_of;
 use tokio::time::Instant;
 
 use super::lost_peers::LostPeers;
 use crate::error::ApiError;
-use crate::manage::members::count;
 use crate::problems::facts::{AwayPeer, NetworkFacts, OtherSpelling};
 use crate::state::LocalApi;
 use crate::store_reads::read_store;
@@ -84,11 +84,13 @@ fn list_silent_sites(last_ips: &BTreeMap<String, IpAddr>, away: &[AwayPeer]) -> 
     sites.into_values().filter(|uris| uris.len() > 1 && uris.iter().all(is_away)).collect()
 }
 
-/// The failed bootstrap address that says most about this peer's line. An invitation also lists the LAN
-/// addresses of the inviting machine, which fail from every other site.
+/// The failed bootstrap address that says most about this peer's line: one that has worked, or else a public
+/// one. An invitation also lists the LAN addresses of the inviting machine, which fail from every other site.
 fn choose_failed_address(bootstrap: &[BootstrapView]) -> Option<&BootstrapView> {
     let failed = bootstrap.iter().filter(|view| !view.last_error.is_empty());
-    failed.min_by_key(|view| view.address.ip().and_then(AddressScope::of) == Some(AddressScope::Private))
+    failed.min_by_key(|view| {
+        (view.peer.is_none(), view.address.ip().and_then(AddressScope::of) == Some(AddressScope::Private))
+    })
 }
 
 /// The peers of this peer's trust domain, by whether it can reach them.
@@ -120,7 +122,7 @@ async fn count_lacking(api: &LocalApi, mut away: Vec<AwayPeer>) -> Result<Vec<Aw
     read_store(api.node.store(), move |store| {
         for peer in away.iter_mut().filter(|peer| peer.since_unix_ms > 0 && !peer.is_partial) {
             // The peer is away even if the store cannot be read.
-            peer.lacks = count(store, peer.since_unix_ms, u64::MAX).unwrap_or(0);
+            peer.lacks = count_open(store, peer.since_unix_ms, u64::MAX).unwrap_or(0);
         }
         Ok(away)
     })
@@ -325,8 +327,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_public_address_of_the_office_is_quoted_before_its_lan_address() {
-        let bootstrap = ["192.168.1.10:7450", "203.0.113.2:7450"].map(|address| BootstrapView {
+    fn the_public_address_of_the_office_is_quoted_unless_its_lan_address_has_worked() {
+        let mut bootstrap = ["192.168.1.10:7450", "203.0.113.2:7450"].map(|address| BootstrapView {
             address: sorcha_peer_core::types::Address::new(address),
             peer: None,
             failures: 1,
@@ -337,6 +339,8 @@ mod tests {
             refusal: None,
         });
         assert_eq!(choose_failed_address(&bootstrap).unwrap().address.as_str(), "203.0.113.2:7450");
+        bootstrap[0].peer = Some(PeerId::of_uri("office"));
+        assert_eq!(choose_failed_address(&bootstrap).unwrap().address.as_str(), "192.168.1.10:7450");
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use sorcha_peer_node::handle::backup_overdue_at;
 use sorcha_problems::wording::{count, sentence, span};
-use sorcha_problems::{Code, Command, Problem};
+use sorcha_problems::{Code, Command, OwnerView, Problem};
 use sorcha_proto::v1::status::State;
 use sorcha_proto::v1::{BackupFinding, BackupReport};
 
@@ -26,7 +26,8 @@ pub(super) fn find(facts: &Facts) -> Vec<Problem> {
     let found = facts.status.backups.iter().flat_map(|report| {
         [failing(facts, report), not_whole(facts, report).or_else(|| doubtful(facts, report))]
     });
-    found.flatten().chain(interrupted_restore(facts)).collect()
+    let problems = found.flatten().map(|problem| problem.for_owners(OwnerView::code_for_any()));
+    problems.chain(interrupted_restore(facts)).collect()
 }
 
 fn interrupted_restore(facts: &Facts) -> Option<Problem> {

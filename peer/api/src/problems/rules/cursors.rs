@@ -20,7 +20,9 @@ pub(super) fn find(facts: &Facts) -> Vec<Problem> {
             cursor.is_stuck.then(|| stuck(facts, name, cursor)).or_else(|| hanging(facts, name, cursor)),
             cursor.backlog.and_then(|backlog| behind(facts, name, backlog)),
         ];
-        problems.extend(found.into_iter().flatten().map(|problem| problem.private_if(cursor.is_private)));
+        let classify =
+            |problem: Problem| problem.private_if(cursor.is_private).for_owners(cursor.owner_view.clone());
+        problems.extend(found.into_iter().flatten().map(classify));
     }
     problems
 }

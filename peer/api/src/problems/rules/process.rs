@@ -2,7 +2,7 @@
 //! configuration.
 
 use sorcha_problems::wording::{count, sentence, span};
-use sorcha_problems::{Code, Command, Problem, Program};
+use sorcha_problems::{Code, Command, OwnerView, Problem, Program};
 use sorcha_proto::v1::status::State;
 
 use crate::problems::facts::{Facts, OtherSpelling};
@@ -92,7 +92,8 @@ fn faulty_config(facts: &Facts) -> Option<Problem> {
         Problem::new(Code::ConfigFaulty, name, message)
             .with_step("Correct it. If you change the configuration file itself, restart the peer.")
             .error_if(first.refuses_applications)
-            .private_if(facts.has_private_registers() || first.is_private),
+            .private_if(facts.has_private_registers() || first.is_private)
+            .for_owners(OwnerView::code_for_any()),
     )
 }
 

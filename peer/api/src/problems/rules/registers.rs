@@ -2,7 +2,7 @@
 //! problems are private.
 
 use sorcha_problems::wording::sentence;
-use sorcha_problems::{Code, Command, Problem};
+use sorcha_problems::{Code, Command, OwnerView, Problem};
 use sorcha_proto::v1::status::State;
 use sorcha_registers::trust_domain_of;
 
@@ -13,9 +13,20 @@ pub(super) fn find(facts: &Facts) -> Vec<Problem> {
     if facts.status.removed {
         return Vec::new();
     }
-    let held = facts.registers.iter().filter_map(|register| describe(facts, register));
+    let held = facts
+        .registers
+        .iter()
+        .filter_map(|register| Some(describe(facts, register)?.for_owners(choose_owner_view(register))));
     let refused = facts.status.refused_registers.iter().filter_map(|line| describe_refusal(facts, line));
     held.chain(refused).map(|problem| problem.private_if(true)).collect()
+}
+
+/// A name conflict would tell the owners about another register.
+fn choose_owner_view(register: &RegisterFacts) -> OwnerView {
+    match register.conditions.first() {
+        Some(RegisterCondition::NameConflict) => OwnerView::Nothing,
+        _ => OwnerView::whole_for(&register.name),
+    }
 }
 
 fn describe(facts: &Facts, register: &RegisterFacts) -> Option<Problem> {

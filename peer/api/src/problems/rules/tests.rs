@@ -160,6 +160,13 @@ fn set_disk(facts: &mut Facts, free_bytes: u64, size_bytes: u64) {
     facts.disk = Some(DiskSpace { size_bytes, free_bytes });
 }
 
+/// A disk of 24 MiB, of which the store keeps 7 MiB free.
+fn set_small_disk(facts: &mut Facts, room_bytes: u64) {
+    set_disk(facts, room_bytes + (7 << 20), 24 << 20);
+    facts.status.room =
+        Some(v1::StoreRoom { measured: true, free_bytes: room_bytes, ..v1::StoreRoom::default() });
+}
+
 type Change = fn(&mut Facts);
 
 /// The expected code and subject, the mishap, and its cure.
@@ -189,6 +196,8 @@ const MISHAPS: &[(Code, &str, Change, Change)] = &[
         |it| { set_disk(it, 50, 100); it.status.store_fault.clear(); }),
     (Code::StoreRefuses, "berlin", |it| it.status.room.get_or_insert_default().unfetched_body_bytes = 9, |it| it.status.room = None),
     (Code::DiskNearlyFull, "berlin", |it| set_disk(it, 9, 100), |it| set_disk(it, 9 << 30, 100 << 30)),
+    (Code::StoreRefuses, "berlin", |it| set_small_disk(it, 90 << 10), |it| set_small_disk(it, 3 << 20)),
+    (Code::DiskNearlyFull, "berlin", |it| set_small_disk(it, 2 << 20), |it| set_small_disk(it, 3 << 20)),
     (Code::DiskDamaged, "berlin", |it| it.status.damaged_missing = 1, |it| it.status.damaged_missing = 0),
     (Code::DiskDamaged, "berlin", |it| it.status.disk_warning = SECRET.into(), |it| it.status.disk_warning.clear()),
     (Code::TransactionsNotDelivered, "berlin", |it| wait_in_outbox(it, None, 60), |it| { it.outbox.clear(); wait_in_outbox(it, None, 59); }),
@@ -276,6 +285,10 @@ fn a_dead_line_is_suspected_on_both_of_its_sides() {
     let problem = find_problems(&till).remove(0);
     assert!(problem.message.ends_with("its internet line may be down."), "{problem:#?}");
     assert!(problem.next_step.starts_with("Check the router and the line of berlin."), "{problem:#?}");
+    wait_in_outbox(&mut till, None, 90);
+    till.outbox[0].denied_in_all = 3;
+    let problems = find_problems(&till);
+    assert!(problems.len() == 2 && problems[1].next_step.contains("internet line"), "{problems:#?}");
 
     let mut office = healthy();
     office.status.peers_linked = 3;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use sorcha_peer_core::event::DistrustCause;
 use sorcha_peer_core::view::{OutboxRoute, OutboxView};
 use sorcha_problems::wording::{count, span};
-use sorcha_problems::{Code, Command, Problem};
+use sorcha_problems::{Code, Command, OwnerView, Problem};
 use sorcha_proto::v1::DeliveryWait;
 use sorcha_registers::trust_domain_of;
 
@@ -66,6 +66,8 @@ fn not_delivered(facts: &Facts, oldest: &OutboxView) -> Problem {
             "This peer was removed from the network. Keep its disk until it is a member again or you have submitted them elsewhere"
         } else if oldest.is_returned {
             "This peer was removed as a writer. Have it added again. Before you submit them elsewhere, start all members of the register"
+        } else if facts.network.reaches_only_lan {
+            "The peers on this LAN do not store them. Check the router and the internet line"
         } else if facts
             .outbox
             .iter()
@@ -97,6 +99,7 @@ fn not_delivered(facts: &Facts, oldest: &OutboxView) -> Problem {
         .since(facts.now_unix_ms.saturating_sub(age_ms))
         // A transaction of a register that was replaced has no register's name any more.
         .private_if(oldest.private.is_some() || facts.outbox_open == 0)
+        .for_owners(oldest.private.as_deref().map_or_default(OwnerView::whole_for))
 }
 
 /// A short absence of the awaited peer is reported as such. The wait itself matters once it takes disk space.
@@ -118,7 +121,8 @@ fn delivery_awaited(facts: &Facts, wait: &DeliveryWait) -> Option<Problem> {
     );
     let step =
         "If that peer is gone for good, remove it from the network. Otherwise, see why it is not linked:";
-    let problem = Problem::new(Code::DeliveryAwaited, subject, message);
+    let problem = Problem::new(Code::DeliveryAwaited, subject, message)
+        .for_owners(OwnerView::whole_for(&wait.register));
     Some(problem.with_command(step, Command::peer(["peers"])).private_if(is_private))
 }
 

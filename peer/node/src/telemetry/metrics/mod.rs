@@ -1,14 +1,16 @@
 //! Metrics for Prometheus, from events of the core and copies of the state of driver and store.
 //!
 //! Names follow Prometheus' conventions: base units, and `_total` for counters. Labels have few values: fixed
-//! ones, applications or their cursors, but never another peer, a register or a transaction.
+//! ones, applications, their cursors or the members of a roster, but never a register or a transaction.
 
 mod applications;
 mod gauges;
+mod members;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use parking_lot::Mutex;
 use prometheus::core::Metric as _;
 use prometheus::{Histogram, IntCounter, IntCounterVec, IntGauge};
 use sorcha_metrics::{MetricInfo, MetricRegistry, ProcessMetrics};
@@ -22,6 +24,7 @@ use self::applications::ApplicationMetrics;
 pub use self::applications::{OpenConnection, RefusalReason, RequestResult};
 use self::gauges::Gauges;
 pub use self::gauges::Snapshot;
+use self::members::MemberMetrics;
 use crate::telemetry::activity::ActivityTotals;
 
 /// Buckets in seconds. 90 % of the peers are to have a transaction within 0.1 to 1 s; the rest is for repair
@@ -128,7 +131,10 @@ struct Inner {
     cursor_redeliveries: IntCounter,
     applications: ApplicationMetrics,
     gauges: Gauges,
+    members: MemberMetrics,
     process: ProcessMetrics,
+    /// Locked during a scrape, which removes series before it sets them again.
+    rendering: Mutex<()>,
 }
 
 impl Default for Metrics {
@@ -226,6 +232,8 @@ impl Default for Metrics {
             ),
             applications: ApplicationMetrics::new(&mut registry),
             gauges: Gauges::new(&mut registry),
+            members: MemberMetrics::new(&mut registry),
+            rendering: Mutex::default(),
             process: ProcessMetrics::new(&mut registry, wall_now().as_unix_ms() as f64 / 1e3),
             registry,
         };
@@ -410,8 +418,10 @@ impl Metrics {
 
     /// All metrics in Prometheus' text format 0.0.4.
     pub fn render(&self, snapshot: &Snapshot<'_>) -> String {
+        let _one_at_a_time = self.inner.rendering.lock();
         self.collect_transport_bytes();
         self.inner.gauges.update(snapshot);
+        self.inner.members.update(&snapshot.members.members);
         self.inner.applications.update_lags(snapshot.cursors);
         if let Some(relayed) = self.transport.as_ref().map(Transport::relay_stats) {
             self.inner.relay_connections.set(relayed.connections as i64);

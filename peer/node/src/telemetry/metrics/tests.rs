@@ -7,6 +7,7 @@ use sorcha_peer_core::event::EvidenceKind;
 use sorcha_peer_core::types::{PeerId, TxId, WallTime};
 use sorcha_peer_store::CursorLag;
 use sorcha_peer_store::{CursorState, DiskSpace, StoreStats};
+use sorcha_proto::v1::{MemberInfo, MembersResponse};
 
 use super::*;
 use crate::telemetry::readiness::Certificate;
@@ -42,6 +43,7 @@ fn rendered() -> String {
     metrics.set_applications(["shop".to_owned()].into());
     let mut status = crate::testing::status_view();
     status.registers.single_holder = 2;
+    let shop = MemberInfo { name: "shop".to_owned(), undelivered: Some(20), ..MemberInfo::default() };
     let snapshot = Snapshot {
         has_configured_address: false,
         now: WallTime::from_unix_ms(4_500),
@@ -53,7 +55,7 @@ fn rendered() -> String {
             cursor("shop:b", 1, 0),
             cursor("gone/a", 9, 0),
         ],
-        members: &sorcha_proto::v1::MembersResponse::default(),
+        members: &MembersResponse { members: vec![shop], ..MembersResponse::default() },
         missed: 0,
         backups: &[],
         problems: &[],
@@ -106,7 +108,8 @@ fn every_metric_has_help_a_type_and_a_conventional_name() {
     }
     assert!(samples > 40, "{samples}");
     for (name, kind) in types {
-        assert!(name.starts_with("sorcha_peer_") || name.starts_with("process_"), "{name}");
+        let prefixes = ["sorcha_peer_", "sorcha_member_", "process_"];
+        assert!(prefixes.iter().any(|prefix| name.starts_with(prefix)), "{name}");
         assert_eq!(name.ends_with("_total"), kind == "counter", "{name} is a {kind}");
         for unit in ["_ms", "_us", "_millis", "_mib", "_kb"] {
             assert!(!name.contains(unit), "{name}: base units only");
@@ -161,6 +164,7 @@ fn events_are_counted_once() {
         "sorcha_peer_relay_bytes_total 0",
         "sorcha_peer_driver_up 1",
         "sorcha_peer_cursors 5",
+        "sorcha_member_undelivered{member=\"shop\"} 20",
         "sorcha_peer_cursor_behind_transactions{cursor=\"billing\"} 3",
         "sorcha_peer_cursor_behind_transactions{cursor=\"quiet\"} 0",
     ] {
