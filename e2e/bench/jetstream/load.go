@@ -80,6 +80,8 @@ type load struct {
 	noise []byte
 	// began is set by start. Goroutines of the connections exist before that.
 	began atomic.Pointer[time.Time]
+	// stopsAt is when publishers give up the messages that a server has held back; 0: never.
+	stopsAt time.Duration
 
 	// inFlight counts the messages of each publisher that wait for an answer.
 	inFlight            []atomic.Int32
@@ -131,6 +133,9 @@ func (load *load) publish(ctx context.Context, server int, send sendFunc) error 
 	var batch []int
 	for next := 0; next < len(load.messages) && ctx.Err() == nil; {
 		now, room := load.elapsed(), unansweredMax-int(load.inFlight[server].Load())
+		if load.stopsAt > 0 && now > load.stopsAt {
+			break
+		}
 		for batch = batch[:0]; next < len(load.messages); next++ {
 			if message := &load.messages[next]; int(message.server) == server {
 				if message.due() > now || len(batch) == room {

@@ -24,6 +24,8 @@ const (
 
 type tenfoldReport struct {
 	tally
+	// HeldBack counts messages that were never sent, because the peer has slowed the streams down.
+	HeldBack              int    `json:"heldBack"`
 	Seconds               figure `json:"seconds"`
 	AcknowledgedPerSecond figure `json:"acknowledgedPerSecond"`
 	AcceptedP99Ms         figure `json:"acceptedP99Ms"`
@@ -82,6 +84,7 @@ func countOutcomes(load *load) tally {
 
 func measureTenfold(ctx context.Context, program, directory string, rate int, length time.Duration) (tenfoldReport, error) {
 	load := newLoad(tenfoldShape, 1, rate, length)
+	load.stopsAt = length + time.Second
 	report := tenfoldReport{
 		Seconds: figure(length.Seconds()), MemoryMiB: make([]quarters, load.servers), DiskMiB: make([]quarters, load.servers),
 	}
@@ -98,6 +101,8 @@ func measureTenfold(ctx context.Context, program, directory string, rate int, le
 		}
 		load.awaitSettled(ctx, length+tenfoldDrainMax)
 		report.tally, report.AcceptedP99Ms = countOutcomes(load), load.evaluate(0, length).AcceptedP99Ms
+		report.HeldBack = report.Unanswered - int(load.inFlight[0].Load())
+		report.Unanswered -= report.HeldBack
 		return context.Cause(ctx)
 	})
 	report.AcknowledgedPerSecond = figure(report.Acknowledged) / report.Seconds

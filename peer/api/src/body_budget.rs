@@ -1,7 +1,7 @@
 //! Limits the memory of submitted bodies, of each and of all together, and the wait for their parts.
 //!
 //! A submit handler grows its share of the budget as a body arrives. It never waits for room: without room
-//! the request is refused as busy.
+//! the request is refused as busy, and only a gRPC stream tries again.
 
 use std::time::Duration;
 
@@ -44,6 +44,10 @@ impl BodyBudget {
     /// The same budget, for a request that contains many submissions.
     pub(crate) fn for_batch(&self) -> Self {
         Self { is_for_batch: true, ..self.clone() }
+    }
+
+    pub(crate) fn count_free_bytes(&self) -> usize {
+        self.shares.count_free()
     }
 
     /// Starts a body. Refuses it at once if its `declared` length is too large.

@@ -110,6 +110,11 @@ impl Shares {
         share.grow_to(1).map(|()| share)
     }
 
+    /// How much of the limit no caller holds.
+    pub(crate) fn count_free(&self) -> usize {
+        self.limit.saturating_sub(self.counts.lock().total)
+    }
+
     /// Returns an empty share, which the caller can grow.
     pub(crate) fn start(&self, owner: ShareOwner) -> HeldShare {
         HeldShare { shares: self.clone(), owner, amount: 0 }

@@ -25,9 +25,6 @@ use crate::reconnect::{Retries, StreamError, reword};
 const WINDOW_MAX: usize = 1024;
 /// No further record is read while the bodies in flight have this many bytes (guess).
 const WINDOW_BYTES_MAX: usize = 4 << 20;
-/// The window is halved when the peer is busy, and grows by one after this many answers. Guess: seldom enough
-/// that the pauses at a peer with a low limit cost little.
-const ANSWERS_PER_GROWTH: u64 = 256;
 /// Parts that wait for the connection: a full window of small records.
 const PARTS_QUEUED_MAX: usize = 3 * WINDOW_MAX;
 /// Different warnings that are shown. The peer repeats a warning in every answer.
@@ -116,7 +113,6 @@ pub(super) struct Upload<'a> {
     /// The records that are read and not answered, in order.
     unanswered: VecDeque<Record>,
     unanswered_bytes: usize,
-    window: usize,
     counts: UploadCounts,
     shown_warnings: BTreeSet<String>,
 }
@@ -129,7 +125,6 @@ impl<'a> Upload<'a> {
             meter,
             unanswered: VecDeque::new(),
             unanswered_bytes: 0,
-            window: WINDOW_MAX,
             counts: UploadCounts::default(),
             shown_warnings: BTreeSet::new(),
         }
@@ -155,11 +150,8 @@ impl<'a> Upload<'a> {
                 Ok(StreamEnd::Skipped) => {}
                 Err(StreamError::Final(failure)) => return Err(failure),
                 Err(StreamError::Busy(failure)) => {
-                    self.window = self.window.div_ceil(2);
-                    // One refusal only shows that the window was too large.
-                    if !retries.note_failure(self.counts.transactions) {
-                        self.warn_once(&format!("{failure}; trying again"), console);
-                    }
+                    retries.note_failure(self.counts.transactions);
+                    self.warn_once(&format!("{failure}; trying again"), console);
                     if !retries.pause(connector).await {
                         return Err(failure);
                     }
@@ -218,7 +210,7 @@ impl<'a> Upload<'a> {
                     // While the file repeats an earlier run, the next record may differ from that run's. No
                     // later record must be stored before the peer has refused that one.
                     let may_differ = answer.duplicate && self.plan.args.idempotency_key.is_some();
-                    window = if may_differ { 1 } else { self.window };
+                    window = if may_differ { 1 } else { WINDOW_MAX };
                 }
                 Some(Ok(_)) => {
                     return Err(StreamError::Broken(Failure::failed(
@@ -278,9 +270,6 @@ impl<'a> Upload<'a> {
         check_copies(answer, &format_args!("line {line}"), advice)?;
         self.counts.transactions += 1;
         self.counts.duplicates += u64::from(answer.duplicate);
-        if self.counts.transactions.is_multiple_of(ANSWERS_PER_GROWTH) {
-            self.window = (self.window + 1).min(WINDOW_MAX);
-        }
         self.meter.set(self.counts.transactions);
         Ok(())
     }

@@ -1,8 +1,8 @@
 //! The gRPC methods `SubmitStream` and `SubmitPrivateStream`: each transaction arrives in parts (`start`,
 //! `body`, `end`), and is submitted and answered in the order of the stream.
 //!
-//! The first error ends the stream. Later transactions that were already submitted are awaited, and the error
-//! lists them, so that the client knows of each transaction whether it was accepted.
+//! A busy peer slows the stream down. Any other error ends it. Later transactions that were already submitted
+//! are awaited, and the error lists them, so that the client knows of each whether it was accepted.
 
 use futures::StreamExt;
 use futures::stream::FuturesOrdered;
@@ -13,15 +13,15 @@ use sorcha_proto::v1::{SubmitPart, SubmitResponse, SubmitStart};
 use sorcha_text::excerpt;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tokio_util::sync::CancellationToken;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Request, Status, Streaming};
 
 use crate::context::RequestContext;
 use crate::error::ApiError;
 use crate::publish::ack_level::AckLevel;
-use crate::publish::pipeline::Pipeline;
+use crate::publish::busy_wait::BusyWait;
 use crate::publish::submit::{CompleteSubmission, SubmissionAnswer};
+use crate::publish::throttle::{self, BUSY_WAIT_MAX, StreamFailure};
 
 /// Request metadata that sets the window: how many submissions may wait to become durable, and how many more
 /// may wait for other peers to hold them. While the window is full the stream is not read.
@@ -71,59 +71,51 @@ pub(super) fn start(
 /// Runs until everything is answered.
 async fn run(
     context: &RequestContext,
-    window: usize,
+    mut window: usize,
     privacy: Privacy,
     parts: Streaming<SubmitPart>,
     answers: &mpsc::Sender<Result<SubmitResponse, Status>>,
 ) {
-    // After the first error nothing more is read or submitted.
-    let refused = &CancellationToken::new();
-    let pipeline = &Pipeline::new(context);
     let incoming = futures::stream::try_unfold(parts, |mut parts| async move {
         let next = tokio::select! {
             biased;
-            () = refused.cancelled() => None,
             () = context.shutdown.cancelled() => return Err(ApiError::draining()),
             next = read_transaction(context, privacy, &mut parts) => next?,
         };
         Ok(next.map(|next| (next, parts)))
     });
-    let submitted = incoming.map(|next| async move { pipeline.submit(move || next).await });
-    let mut durable = submitted.buffered(window).boxed();
+    let mut submitted = throttle::submit_stream(context, incoming.boxed(), window).boxed();
     let mut responses = FuturesOrdered::new();
-    let error = loop {
+    let failure = loop {
         tokio::select! {
             biased;
             // Fails if the client has gone, which ends this function.
             Some(SubmissionAnswer { response, .. }) = responses.next() => {
                 drop(answers.send(Ok(response)).await);
             }
-            next = durable.next(), if responses.len() < window => match next {
-                Some(Ok(submission)) => responses.push_back(submission.answer(&context.node)),
-                Some(Err(error)) => break Some(error),
-                None => break None,
+            next = submitted.next(), if responses.len() < window => match next.transpose() {
+                Ok(Some(submission)) => {
+                    window = submission.window;
+                    responses.push_back(submission.durable.answer(&context.node));
+                }
+                end => break end.err(),
             },
         }
     };
-    refused.cancel();
-    if let Some(error) = &error {
-        pipeline.stop(error);
-    }
-    let later = durable.map(|later| later.map_or_else(|_| "-".to_owned(), |later| later.id().to_string()));
-    let later: Vec<String> = later.collect().await;
     while let Some(SubmissionAnswer { response, .. }) = responses.next().await {
         drop(answers.send(Ok(response)).await);
     }
-    if let Some(error) = error {
-        drop(answers.send(Err(final_status(&error, &later))).await);
+    if let Some(failure) = failure {
+        drop(answers.send(Err(final_status(&failure))).await);
     }
 }
 
 /// The error that ends the stream, with the ids of later transactions that were accepted.
-fn final_status(error: &ApiError, later: &[String]) -> Status {
+fn final_status(StreamFailure { error, later }: &StreamFailure) -> Status {
     let mut status = error.status();
-    if later.iter().any(|id| id != "-") {
-        let ids = later.join(",").parse().expect("hexadecimal digits, commas and dashes");
+    if later.iter().any(Option::is_some) {
+        let ids = later.iter().map(|id| id.map_or_else(|| "-".to_owned(), |id| id.to_string()));
+        let ids = Vec::from_iter(ids).join(",").parse().expect("hexadecimal digits, commas and dashes");
         status.metadata_mut().insert(ACCEPTED_AFTER, ids);
         // gRFC A6: no automatic retry, which would submit these twice.
         status.metadata_mut().insert("grpc-retry-pushback-ms", (-1).into());
@@ -149,6 +141,17 @@ async fn read_part(parts: &mut Streaming<SubmitPart>) -> Result<Option<Part>, Ap
     }
 }
 
+/// Repeats `take` while the memory budget of bodies has no room.
+async fn wait_for_room<T>(mut take: impl FnMut() -> Result<T, ApiError>) -> Result<T, ApiError> {
+    let mut busy = BusyWait::default();
+    loop {
+        match take() {
+            Ok(taken) => return Ok(taken),
+            Err(refusal) => busy.pause(refusal, BUSY_WAIT_MAX).await?,
+        }
+    }
+}
+
 /// The next transaction of the stream; `None` at its end.
 async fn read_transaction(
     context: &RequestContext,
@@ -170,13 +173,13 @@ async fn read_transaction(
         tokio::time::sleep(refused.retry_after.ok_or(refused)?).await;
     }
     let declared = (start.body_bytes > 0).then_some(start.body_bytes);
-    let mut body = context.body_budget.start(&context.access, declared)?;
+    let mut body = wait_for_room(|| context.body_budget.start(&context.access, declared)).await?;
     loop {
         match body.await_part(read_part(parts)).await?? {
             Some(Part::Body(part)) if part.len() > PART_BYTES_MAX => {
                 return Err(part_too_large(&format!("has {} bytes", part.len())));
             }
-            Some(Part::Body(part)) => body.push(&part)?,
+            Some(Part::Body(part)) => wait_for_room(|| body.push(&part)).await?,
             Some(Part::End(_)) => break,
             Some(Part::Start(_)) => {
                 let message = "'start' came before the 'end' of the last transaction";

@@ -14,12 +14,12 @@ use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::types::{TxId, WallTime};
 use sorcha_peer_node::handle::SubmissionKey;
 use sorcha_proto::v1;
-use tokio::time::Instant;
 
 use crate::body_budget::BufferedBody;
 use crate::context::RequestContext;
 use crate::error::{ApiError, ErrorKind};
 use crate::publish::ack_level::AckLevel;
+use crate::publish::busy_wait::BusyWait;
 use crate::publish::pipeline::submit_each;
 use crate::publish::retry::{self, Comparison};
 use crate::publish::submit::CompleteSubmission;
@@ -119,7 +119,7 @@ pub(crate) async fn submit_all(
 ) -> Result<BulkSummary, ApiError> {
     let mut summary = BulkSummary::default();
     let mut round: Vec<Message> = messages.next().into_iter().collect();
-    let mut progressed_at = Instant::now();
+    let mut busy = BusyWait::default();
     loop {
         let counted = round.len();
         round.extend(messages.by_ref().take(ROUND_MAX - counted));
@@ -140,20 +140,23 @@ pub(crate) async fn submit_all(
                 }
             }
         }
+        let has_progressed = !answers.is_empty();
         for answer in join_all(answers).await {
             summary.add(answer.response);
-            progressed_at = Instant::now();
+            busy = BusyWait::default();
         }
         if summary.pending > 0 {
             // The request as a whole waits for holders only once in vain.
             destination.level.wait = Duration::ZERO;
         }
         let Some(error) = refusal else { continue };
-        if summary.accepted() == 0 || error.kind != ErrorKind::Busy || progressed_at.elapsed() > BUSY_WAIT_MAX
-        {
+        if summary.accepted() == 0 || error.kind != ErrorKind::Busy {
             return Err(summary.qualify(error));
         }
-        tokio::time::sleep(error.retry_after.unwrap_or_default()).await;
+        // The messages of this round have made room by now.
+        if !has_progressed {
+            busy.pause(error, BUSY_WAIT_MAX).await.map_err(|error| summary.qualify(error))?;
+        }
     }
 }
 

@@ -2,9 +2,11 @@
 
 pub(crate) mod ack_level;
 pub(crate) mod bulk;
+pub(crate) mod busy_wait;
 pub(crate) mod holders;
 mod open_rule;
 pub(crate) mod pipeline;
 pub(crate) mod preview;
 pub(crate) mod retry;
 pub(crate) mod submit;
+pub(crate) mod throttle;

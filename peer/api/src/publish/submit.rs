@@ -120,6 +120,19 @@ pub(crate) struct CompleteSubmission {
     pub(crate) privacy: Privacy,
 }
 
+impl CompleteSubmission {
+    /// A copy for one attempt. The caller keeps the original, whose share of the memory budget covers both.
+    pub(super) fn copy_within_budget(&self) -> Self {
+        Self {
+            register: self.register.clone(),
+            body: BufferedBody::within_batch(self.body.bytes.clone()),
+            headers: self.headers.clone(),
+            idempotency_key: self.idempotency_key.clone(),
+            ..*self
+        }
+    }
+}
+
 /// The caller's clock in the header or gRPC metadata `Sorcha-Time`. A wrong value is ignored, because the
 /// peer's clock can stand in.
 pub(crate) fn read_caller_time(headers: &HeaderMap) -> Option<WallTime> {

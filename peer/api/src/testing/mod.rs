@@ -85,11 +85,20 @@ impl TestPeer {
 
     /// With a store that is opened in this way.
     pub(crate) async fn start_on(open: OpenStore) -> Self {
+        Self::assemble(open, "").await
+    }
+
+    /// With further keys of the section `limits`.
+    pub(crate) async fn start_with_limits(limits: &str) -> Self {
+        Self::assemble(Store::open_counting, limits).await
+    }
+
+    async fn assemble(open: OpenStore, limits: &str) -> Self {
         let network = TestNetwork::new("test.local", "test");
         let folder = network.directory().join(NAME);
         std::fs::create_dir(&folder).expect("a new folder");
         std::fs::write(folder.join(DENIED_FILE), DENIED).expect("written");
-        let settings = format!("site: desk\nlimits: {{bodyBytesMax: {BODY_BYTES_MAX}}}");
+        let settings = format!("site: desk\nlimits: {{bodyBytesMax: {BODY_BYTES_MAX}, {limits}}}");
         let (parts, mut main_loop) =
             network.assemble(NAME, &settings, open, |parts| peer_port_router(parts, [0; 32])).await;
         let hook = CommandHook::install(&mut main_loop);

@@ -17,6 +17,7 @@ mod ingest;
 mod lag;
 mod operate;
 mod order;
+mod overload;
 mod port_fixture;
 mod port_limits;
 mod port_tokens;
