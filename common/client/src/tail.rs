@@ -4,7 +4,7 @@
 //! With `--cursor`, the command acknowledges each printed position, and the peer stores it under the cursor's
 //! name. After a broken connection the command then subscribes again, and skips what it has printed already.
 
-use std::io::Write;
+use std::io::{BufWriter, Write};
 use std::time::Duration;
 
 use clap::Args;
@@ -30,6 +30,8 @@ use crate::{cursor_effects, headers, wait_until};
 
 /// Characters of a body in a line.
 const PREVIEW_CHARS: usize = 60;
+/// The size of a pipe on Linux.
+const OUTPUT_BUFFER_BYTES: usize = 64 * 1024;
 /// First and longest pause between tries to subscribe again. Guess: a peer restarts within a second or two.
 const AGAIN_MIN: Duration = Duration::from_millis(200);
 const AGAIN_MAX: Duration = Duration::from_secs(5);
@@ -194,7 +196,9 @@ pub async fn tail(
         }
     }
     let args = if args.peek { start_at_cursor(&client, args, console).await? } else { args.clone() };
-    Box::pin(print_transactions(connector, client, &args, console)).await
+    let mut out = BufWriter::with_capacity(OUTPUT_BUFFER_BYTES, &mut *console.out);
+    let mut buffered = Console { out: &mut out, err: &mut *console.err, ..*console };
+    Box::pin(print_transactions(connector, client, &args, &mut buffered)).await
 }
 
 /// Refuses an output at which acknowledged transactions can get lost.
@@ -277,7 +281,7 @@ async fn print_transactions(
             Err(failure) => return Err(failure),
         }
     }
-    tail.settle().await
+    tail.settle(console.out).await
 }
 
 /// Whether an event was the end of the stored transactions.
@@ -295,7 +299,7 @@ async fn show_next(
     printed: &mut PrintedTransactions,
     console: &mut Console<'_>,
 ) -> Result<Progress, Failure> {
-    match tail.next().await? {
+    match tail.next(console.out).await? {
         Event::Delivery(delivery) => {
             let transaction = delivery.transaction.unwrap_or_default();
             let position = delivery.position;
@@ -303,31 +307,37 @@ async fn show_next(
             let mut unread = delivery.more;
             if !printed.has(&id) {
                 if args.raw {
-                    let mut body = BodyWriter::new(console);
-                    tail.copy(&transaction, delivery.more, printed, &mut body).await?;
-                    body.finish()?;
+                    if console.out_width.is_some() {
+                        let mut escaped = BodyWriter::new(console);
+                        tail.copy(&transaction, delivery.more, printed, &mut escaped).await?;
+                        escaped.finish()?;
+                    } else {
+                        tail.copy(&transaction, delivery.more, printed, console.out).await?;
+                    }
                     unread = false;
                 } else {
                     let body = transaction.body.clone();
                     let is_saved = tail.named && console.out_kind == OutputKind::File;
                     if is_saved && !args.confirm.yes && is_cut(&body, PREVIEW_CHARS) {
-                        tail.settle().await?;
+                        tail.settle(console.out).await?;
                         return Err(refuse_cut(args.cursor_name()));
                     }
                     print(console, format, own_uri, position, transaction)?;
                     printed.has_warned = printed.has_warned || warn_of_cut(&body, PREVIEW_CHARS, console);
                 }
-                console.out.flush()?;
-                printed.add(position, id);
+                printed.add();
+                if tail.named {
+                    printed.remember(position, &id);
+                }
             }
-            tail.skip(unread).await?;
-            tail.acknowledge(position).await?;
+            tail.skip(unread, console.out).await?;
+            tail.acknowledge(position, console.out).await?;
         }
         Event::Gap(gap) => {
             report_missed(&describe_gap(&gap), tail, args, console).await?;
             // A gap with a reason has no positions of its own, and the next acknowledgement covers it.
             if gap.reason.is_empty() {
-                tail.acknowledge(gap.to).await?;
+                tail.acknowledge(gap.to, console.out).await?;
             }
         }
         Event::OriginGap(gap) if gap.removed => {
@@ -362,7 +372,7 @@ async fn report_missed(
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     if tail.named && !args.skip_missed {
-        tail.settle().await?;
+        tail.settle(console.out).await?;
         return Err(Failure::Failed(format!("{missed}. To continue without them, add --skip-missed")));
     }
     Ok(writeln!(console.err, "{}: {missed}", console.program)?)
@@ -425,7 +435,7 @@ pub(crate) async fn body(client: Client, position: u64, to: &mut dyn Write) -> R
     let from = after(position.saturating_sub(1));
     let mut tail = Subscription::open(client.clone(), from, OutputKind::Other, None).await?;
     loop {
-        let (part, more) = match client.while_progressing(client.timeout(), tail.next()).await?? {
+        let (part, more) = match client.while_progressing(client.timeout(), tail.next(to)).await?? {
             Event::Delivery(delivery) if delivery.position == position => {
                 (delivery.transaction.unwrap_or_default().body, delivery.more)
             }

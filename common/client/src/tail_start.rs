@@ -29,7 +29,9 @@ pub(crate) async fn check_start(client: &Client, cursor: &str, start: &Subscribe
     }
     let open = SubscribeOpen { headers_only: true, ..start.clone() };
     let mut probe = Subscription::open(client.clone(), open, OutputKind::Other, None).await?;
-    let Event::Gap(_) = client.while_progressing(client.timeout(), probe.next()).await?? else {
+    let Event::Gap(_) =
+        client.while_progressing(client.timeout(), probe.next(&mut std::io::sink())).await??
+    else {
         return Ok(());
     };
     Err(Failure::Usage(format!(

@@ -1,6 +1,9 @@
 //! The subscription of `tail`: receives the events, and acknowledges what is safely printed.
+//!
+//! The output is buffered. The subscription flushes it before it waits for the peer, and before each
+//! acknowledgement.
 
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
 use std::error::Error as _;
 use std::io::Write;
 
@@ -24,7 +27,7 @@ use crate::wait_until;
 const ACKS_QUEUED_MAX: usize = 64;
 /// Printed transactions whose acknowledgement is not durable yet; that takes a second or two.
 const UNSETTLED_MAX: usize = 65_536;
-/// Transactions that share one sync of the output file while more keep arriving (guess).
+/// Transactions that share one acknowledgement, and one sync of the output file, while more keep arriving (guess).
 const UNSYNCED_MAX: usize = 1_000;
 
 /// Printed transactions that may be delivered again after a reconnect.
@@ -34,6 +37,7 @@ pub(crate) struct PrintedTransactions {
     pub(crate) count: u64,
     /// Positions and ids whose acknowledgement is not known to be durable.
     unsettled: VecDeque<(u64, Bytes)>,
+    unsettled_ids: HashSet<Bytes>,
     /// The id of a partly written body, and the number of its written bytes.
     partial: Option<(Bytes, u64)>,
     /// Whether the user has been told that bodies are cut.
@@ -42,22 +46,36 @@ pub(crate) struct PrintedTransactions {
 
 impl PrintedTransactions {
     pub(crate) fn has(&self, id: &Bytes) -> bool {
-        self.unsettled.iter().any(|(_, printed)| printed == id)
+        self.unsettled_ids.contains(id)
     }
 
-    pub(crate) fn add(&mut self, position: u64, id: Bytes) {
+    /// Counts a transaction that is printed completely.
+    pub(crate) fn add(&mut self) {
         self.count += 1;
         self.partial = None;
+    }
+
+    /// Keeps a transaction from being printed again after a reconnect.
+    pub(crate) fn remember(&mut self, position: u64, id: &[u8]) {
         if self.unsettled.len() == UNSETTLED_MAX {
-            self.unsettled.pop_front();
+            self.forget_oldest();
         }
+        // A copy, because a slice of the received message would keep its body in memory.
+        let id = Bytes::copy_from_slice(id);
+        self.unsettled_ids.insert(id.clone());
         self.unsettled.push_back((position, id));
     }
 
     /// Forgets transactions up to this position, which will not be delivered again.
     pub(crate) fn settle(&mut self, position: u64) {
         while self.unsettled.front().is_some_and(|(printed, _)| *printed <= position) {
-            self.unsettled.pop_front();
+            self.forget_oldest();
+        }
+    }
+
+    fn forget_oldest(&mut self) {
+        if let Some((_, id)) = self.unsettled.pop_front() {
+            self.unsettled_ids.remove(&id);
         }
     }
 }
@@ -105,13 +123,21 @@ impl Subscription {
         })
     }
 
-    pub(crate) async fn next(&mut self) -> Result<Event, Failure> {
+    /// Returns the next event. Unless that has a body, `out` is flushed, so that messages follow in order.
+    pub(crate) async fn next(&mut self, out: &mut dyn Write) -> Result<Event, Failure> {
         loop {
             let mut message = self.events.message().now_or_never();
             if message.is_none() {
-                self.send_acknowledgement().await?;
+                self.flush(out).await?;
                 message = wait_until(self.end, self.events.message()).await;
             }
+            if let Some(Ok(Some(SubscribeEvent { event }))) = &mut message
+                && let Some(event) =
+                    event.take_if(|event| matches!(event, Event::Delivery(_) | Event::BodyPart(_)))
+            {
+                return Ok(event);
+            }
+            out.flush()?;
             match message.ok_or_else(|| Failure::TimedOut("no more came in time".to_owned()))? {
                 Ok(Some(SubscribeEvent { event: Some(event) })) => {
                     if let Event::AckDurable(ack) = &event {
@@ -134,9 +160,9 @@ impl Subscription {
     }
 
     /// Reads the next part of a body. Other events may come in between.
-    async fn part(&mut self) -> Result<(Bytes, bool), Failure> {
+    async fn part(&mut self, out: &mut dyn Write) -> Result<(Bytes, bool), Failure> {
         loop {
-            if let Event::BodyPart(part) = self.next().await? {
+            if let Event::BodyPart(part) = self.next(out).await? {
                 return Ok((part.body, part.more));
             }
         }
@@ -163,33 +189,34 @@ impl Subscription {
             if !more {
                 return Ok(());
             }
-            (part, more) = self.part().await?;
+            (part, more) = self.part(to).await?;
         }
     }
 
-    pub(crate) async fn skip(&mut self, mut more: bool) -> Result<(), Failure> {
+    pub(crate) async fn skip(&mut self, mut more: bool, out: &mut dyn Write) -> Result<(), Failure> {
         while more {
-            (_, more) = self.part().await?;
+            (_, more) = self.part(out).await?;
         }
         Ok(())
     }
 
-    /// Acknowledges a position whose output is flushed. For a file that waits until no event is ready, so
-    /// that a backlog needs few syncs.
-    pub(crate) async fn acknowledge(&mut self, position: u64) -> Result<(), Failure> {
+    /// Acknowledges a position that is written to `out`. That waits until no event is ready, so that a backlog
+    /// needs few writes and syncs.
+    pub(crate) async fn acknowledge(&mut self, position: u64, out: &mut dyn Write) -> Result<(), Failure> {
         if !self.named {
             return Ok(());
         }
         let count = self.unsynced.map_or(1, |(_, count)| count + 1);
         self.unsynced = Some((position, count));
-        if self.output != OutputKind::File || count == UNSYNCED_MAX {
-            self.send_acknowledgement().await?;
+        if count == UNSYNCED_MAX {
+            self.flush(out).await?;
         }
         Ok(())
     }
 
-    /// Syncs the output, and acknowledges the last printed position and with it all earlier ones.
-    async fn send_acknowledgement(&mut self) -> Result<(), Failure> {
+    /// Flushes and syncs the output, and then acknowledges the last printed position and with it all earlier ones.
+    async fn flush(&mut self, out: &mut dyn Write) -> Result<(), Failure> {
+        out.flush()?;
         if let Some((position, _)) = self.unsynced.take() {
             self.output.sync()?;
             let request = subscribe_request::Request::Ack(SubscribeAck { position });
@@ -205,11 +232,11 @@ impl Subscription {
     }
 
     /// Waits until all acknowledgements are durable, so that the next command continues after them.
-    pub(crate) async fn settle(&mut self) -> Result<(), Failure> {
-        self.send_acknowledgement().await?;
+    pub(crate) async fn settle(&mut self, out: &mut dyn Write) -> Result<(), Failure> {
+        self.flush(out).await?;
         self.end = Some(Instant::now() + self.client.timeout());
         while self.durable != self.acknowledged {
-            match self.next().await {
+            match self.next(out).await {
                 Ok(_) => {}
                 Err(Failure::TimedOut(_)) => return Err(self.client.late()),
                 Err(failure) => return Err(failure),

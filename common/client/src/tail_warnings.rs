@@ -158,6 +158,8 @@ pub(crate) fn is_cut(body: &[u8], chars_max: usize) -> bool {
 pub(crate) fn warn_of_cut(body: &[u8], chars_max: usize, console: &mut Console<'_>) -> bool {
     let is_due = console.err_width.is_some() && is_cut(body, chars_max);
     if is_due {
+        // The warning follows its line. The next flush reports a failure.
+        let _failed = console.out.flush();
         console.warn(&format!("bodies are cut after {chars_max} characters: `export` writes them whole"));
     }
     is_due

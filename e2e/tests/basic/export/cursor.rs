@@ -73,6 +73,33 @@ fn a_cursor_acknowledges_nothing_into_a_closed_output() -> anyhow::Result<()> {
 }
 
 #[test]
+fn a_cursor_acknowledges_nothing_that_the_output_has_refused() -> anyhow::Result<()> {
+    let peer = &Solo::launch("office")?;
+    // More lines than share one acknowledgement, and fewer than fill the buffer of the output.
+    let lines = write_numbered_lines(peer, 2_500, 8)?;
+    run_script(peer, "sorcha-peer submit --register sales --each-line lines.txt")?.ok()?;
+    ensure_ends(peer, &format!("{TAIL} --yes > /dev/full"), 1, "cannot write the output")?;
+    ensure!(run_script(peer, &format!("{TAIL} > sales && cat sales"))?.ok()?.text() == lines.concat());
+    Ok(())
+}
+
+#[test]
+fn a_backlog_is_printed_with_few_writes() -> anyhow::Result<()> {
+    const LINES: usize = 2_500;
+    let peer = &Solo::launch("office")?;
+    write_numbered_lines(peer, LINES, 8)?;
+    run_script(peer, "sorcha-peer submit --register sales --each-line lines.txt")?.ok()?;
+    for options in ["--raw", "--raw --cursor report", "--output json", "--output table"] {
+        // The kernel adds the counters of a child to those of its shell.
+        let script =
+            format!("sorcha-peer tail --no-follow {options} > sales && sed -n 's/syscw: //p' /proc/$$/io");
+        let writes: usize = run_script(peer, &script)?.ok()?.text().trim().parse()?;
+        ensure!(writes < LINES / 4, "{options}: {writes} writes");
+    }
+    Ok(())
+}
+
+#[test]
 fn a_number_that_is_no_position_is_refused_and_creates_no_cursor() -> anyhow::Result<()> {
     let peer = &Solo::launch("office")?;
     submit(peer, "sales", b"tea")?;
