@@ -19,6 +19,7 @@ mod figures;
 mod frames;
 mod growth;
 mod host;
+mod interfaces;
 mod mixed;
 mod outbox;
 mod rungs;
@@ -69,6 +70,8 @@ enum Command {
     Backup(backup::Args),
     /// The rates and the memory of `export` and `submit --import`, and the rate of `search`
     Export(export::Args),
+    /// Each feature through REST, gRPC, the commands and the libraries, ranked by the gap to the fastest
+    Interfaces(interfaces::Args),
     /// What a link carries on each rung of the ladder
     Rungs(rungs::Args),
     /// A steady load over five peers, and the largest that holds
@@ -142,6 +145,7 @@ fn main() -> Result<()> {
             Command::Growth(args) => growth::run(&place, args).await?,
             Command::Backup(args) => backup::run(&place, args).await?,
             Command::Export(args) => export::run(&place, args).await?,
+            Command::Interfaces(args) => tokio::task::block_in_place(|| interfaces::run(&place, args))?,
             Command::Rungs(args) => rungs::run(&place, args).await?,
             Command::Throughput(args) => throughput::run(&place, args).await?,
             Command::Mixed(args) => mixed::run(&place, args).await?,

@@ -119,6 +119,27 @@ async function bodies(file) {
   }
 }
 
+async function measure(call, file) {
+  const bodies = readFileSync(file, "utf8").split("\n");
+  const controller = new AbortController();
+  const options = { register: basename(file), signal: controller.signal };
+  let left = bodies.length;
+  const handler = async (event) => {
+    if ((await event.body()).length > 0 && --left === 0) controller.abort();
+  };
+  const began = performance.now();
+  if (call === "submit") {
+    for (const body of bodies) await peer.submit(body, { register: "orders" });
+  } else if (call === "many") {
+    for (const { error } of await peer.submitMany(bodies.map((body) => ({ body, register: "orders" })))) if (error) throw error;
+  } else if (call === "consume") {
+    await peer.consume(process.env.CURSOR, { ...options, handler });
+  } else {
+    for await (const batch of peer.batches(process.env.CURSOR, options)) for (const event of batch) await handler(event);
+  }
+  console.log((performance.now() - began) / 1000);
+}
+
 async function again(how, last) {
   const items = how === "batches" ? peer.batches(how, { size: 1 }) : peer.subscribe(how);
   for (let round = 0; round < 3; round++) {
@@ -195,6 +216,8 @@ if (job in handlerJobs) {
     if (left === 0) break;
   }
   console.log((performance.now() - began) / 1000);
+} else if (job === "measure") {
+  await measure(first, second);
 } else if (job === "list") {
   let left = Number(second);
   for await (const event of peer.subscribe(first)) {

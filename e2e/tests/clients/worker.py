@@ -22,6 +22,7 @@ The ADDRESS `env` stands for the library's variables.
     worker.py prune ADDRESS CURSOR OPTIONS     # prints the number of deleted records
     worker.py closing ADDRESS - FILE           # waits in four calls, and shuts the client down once FILE exists
     worker.py surviving ADDRESS - FILE         # submits, closes the client once FILE exists, deletes FILE, prints the id
+    worker.py measure ADDRESS CALL FILE        # prints the seconds that a call takes for the lines of FILE; see `measure`
     worker.py keys ADDRESS - -                 # submits with keys that are not text, and prints each result
 
 With ASYNC=1, the jobs in worker_handlers.py use `AsyncPeer`.
@@ -37,11 +38,12 @@ import shutil
 import signal
 import sqlite3
 import sys
+import threading
 import time
 from typing import Any
 
 import worker_handlers
-from sorcha import Erasure, Gap, Peer, Refused, Transaction
+from sorcha import Erasure, Gap, Peer, Receipt, Refused, Submission, Transaction
 
 
 def work(peer: Peer, cursor: str, options: dict[str, Any]) -> None:
@@ -220,6 +222,35 @@ def bill(peer: Peer, cursor: str, path: str) -> None:
                     batch[2].fail("declined")
 
 
+def measure(peer: Peer, call: str, path: pathlib.Path) -> None:
+    """`submit` and `many` publish the lines. `batches` and `consume` read as many from the register that has the file's name."""
+    bodies, cursor, stop = path.read_bytes().splitlines(), os.environ["CURSOR"], threading.Event()
+    left = len(bodies)
+
+    def handle(event: Transaction) -> None:
+        nonlocal left
+        left -= len(event.body) > 0
+        if left == 0:
+            stop.set()
+
+    began = time.perf_counter()
+    if call == "submit":
+        for body in bodies:
+            peer.submit(body, "orders")
+    elif call == "many":
+        for result in peer.submit_many([Submission(body, "orders") for body in bodies]):
+            assert isinstance(result, Receipt), result
+    elif call == "consume":
+        peer.consume(cursor, path.name, handler=handle, stop=stop)
+    else:
+        for batch in peer.batches(cursor, path.name):
+            for event in batch:
+                handle(event)
+            if left == 0:
+                break
+    print(time.perf_counter() - began)
+
+
 class UncountedDriver:
     rowcount = -1
 
@@ -242,6 +273,8 @@ if __name__ == "__main__":
         work(peer, first, json.loads(second))
     elif job == "read":
         read(peer, first, int(second))
+    elif job == "measure":
+        measure(peer, first, pathlib.Path(second))
     elif job == "list":
         for event in itertools.islice(peer.subscribe(first), int(second)):
             print(event.register, str(event.private).lower())

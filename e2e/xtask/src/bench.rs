@@ -63,9 +63,9 @@ pub(crate) struct Args {
     /// How to print.
     #[arg(short, long, default_value = "table")]
     output: Output,
-    /// `line` alone: its options, which `cargo xtask bench line -- --help` lists
+    /// `line` and `interfaces`: their own options. `cargo xtask bench line -- --help` lists those of `line`
     #[arg(last = true, value_name = "OPTION")]
-    line_options: Vec<String>,
+    program_options: Vec<String>,
 }
 
 impl Args {
@@ -120,7 +120,7 @@ type Limit = (&'static str, &'static str, RangeInclusive<f64>);
 
 const ANY_MORE: f64 = f64::INFINITY;
 
-const BENCHES: [Bench; 26] = [
+const BENCHES: [Bench; 27] = [
     Bench {
         name: "reach",
         about: "how fast and at what cost transactions reach all peers: the whole matrix (simulated; an hour)",
@@ -223,6 +223,17 @@ const BENCHES: [Bench; 26] = [
                 ("/exportMemoryRatio", "memory of export, all / a tenth", 0.0..=1.5),
                 ("/importMemoryRatio", "memory of the import, all / a tenth", 0.0..=1.5),
                 ("/all/search/perSecond", "searched a second", 100_000.0..=ANY_MORE),
+            ],
+        ),
+    },
+    Bench {
+        name: "interfaces",
+        about: "each feature through REST, gRPC, the commands and the libraries, ranked by the gap to the fastest (4 GB of disk)",
+        kind: Kind::Peers(
+            &["interfaces"],
+            &[
+                ("/failed", "cases that fail", 0.0..=0.0),
+                ("/tailShareOfExport", "tail --raw, share of export", 0.5..=ANY_MORE),
             ],
         ),
     },
@@ -412,8 +423,9 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     if args.baseline.is_some() && !matches!(bench.kind, Kind::JetStream | Kind::Shops(..)) {
         bail!(Usage("--baseline belongs to `bench jetstream` and `bench shops`".to_owned()));
     }
-    if !args.line_options.is_empty() && !matches!(bench.kind, Kind::Line) {
-        bail!(Usage("options after -- belong to `bench line`".to_owned()));
+    if !args.program_options.is_empty() && !matches!(bench.kind, Kind::Line | Kind::Peers(["interfaces"], _))
+    {
+        bail!(Usage("options after -- belong to `bench line` and `bench interfaces`".to_owned()));
     }
     if args.update && !matches!(bench.kind, Kind::Instructions) {
         bail!(Usage("--update belongs to `bench instructions`".to_owned()));
@@ -438,7 +450,8 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     match bench.kind {
         Kind::Scenarios(verb, directory) => scenarios::run(workspace, verb, directory, args),
         Kind::Peers(options, limits) => {
-            limits::run(&mut limits::peers(workspace, args.given_peer()?, options)?, limits, args)
+            let mut command = limits::peers(workspace, args.given_peer()?, options)?;
+            limits::run(command.args(&args.program_options), limits, args)
         }
         Kind::Growth(limits) => limits::run(&mut limits::growth(workspace, args)?, limits, args),
         Kind::Shops(limits) => shops::run(workspace, limits, args),

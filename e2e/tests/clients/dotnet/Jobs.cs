@@ -69,6 +69,56 @@ static class Jobs
         }));
     }
 
+    public static async Task Measure(PeerClient peer, string call, string path)
+    {
+        var bodies = File.ReadAllLines(path);
+        var cursor = Environment.GetEnvironmentVariable("CURSOR")!;
+        var left = bodies.Length;
+        using var cancel = new CancellationTokenSource();
+        async Task Handler(Transaction each)
+        {
+            if ((await each.ReadAsync()).Length > 0 && --left == 0)
+            {
+                await cancel.CancelAsync();
+            }
+        }
+        var stopwatch = System.Diagnostics.Stopwatch.StartNew();
+        if (call == "submit")
+        {
+            foreach (var body in bodies)
+            {
+                await peer.SubmitAsync(body, new() { Register = "orders" });
+            }
+        }
+        else if (call == "many")
+        {
+            var results = await peer.SubmitManyAsync(bodies.Select(body => new Submission(body) { Register = "orders" }));
+            if (results.FirstOrDefault(result => result.Error is not null)?.Error is { } error)
+            {
+                throw error;
+            }
+        }
+        else if (call == "consume")
+        {
+            await peer.ConsumeAsync(cursor, Handler, new() { Registers = [Path.GetFileName(path)] }, cancel.Token);
+        }
+        else
+        {
+            await foreach (var batch in peer.BatchesAsync(cursor, new() { Registers = [Path.GetFileName(path)] }))
+            {
+                foreach (var each in batch)
+                {
+                    await Handler(each);
+                }
+                if (left == 0)
+                {
+                    break;
+                }
+            }
+        }
+        Console.WriteLine(stopwatch.Elapsed.TotalSeconds);
+    }
+
     public static async Task Cursor(PeerClient peer, string cursor, string to)
     {
         if (to != "-")

@@ -18,6 +18,7 @@ try
         "uncounted" => Consume(peer, first, new Driver((_, _) => (-1, null))),
         "work" => Work(peer, first, Parse<WorkOptions>(second)),
         "read" => Read(peer, first, int.Parse(second)),
+        "measure" => Jobs.Measure(peer, first, second),
         "list" => List(peer, first, int.Parse(second)),
         "submit" => Submit(peer, Parse<SubmitJob>(first), second),
         "copy" => Copy(peer, first, second),

@@ -36,7 +36,7 @@ func main() {
 	job := map[string]func(context.Context, *peer.Client, string, string) error{
 		"publish": publish, "stream": stream, "consume": consume, "work": work, "read": read, "list": list,
 		"submit": submit, "copy": copyBodies, "gaps": gaps, "erasures": erasures, "uncounted": uncounted,
-		"bodies": bodies, "again": again, "bill": bill,
+		"bodies": bodies, "again": again, "bill": bill, "measure": measure,
 		"handle": handle, "fetch": fetch, "many": many, "cursor": showCursor, "prune": prune, "closing": closing, "surviving": surviving,
 	}[os.Args[1]]
 	if err := job(ctx, client, os.Args[3], os.Args[4]); err != nil {
@@ -158,6 +158,47 @@ func read(ctx context.Context, client *peer.Client, cursor, count string) error 
 		}
 		if left -= len(batch); left == 0 {
 			break
+		}
+	}
+	fmt.Println(time.Since(began).Seconds())
+	return nil
+}
+
+func measure(ctx context.Context, client *peer.Client, call, path string) error {
+	bodies := bytes.Split(must(os.ReadFile(path)), []byte("\n"))
+	cursor, registers, left := os.Getenv("CURSOR"), []string{filepath.Base(path)}, len(bodies)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	handler := func(ctx context.Context, event *peer.Transaction) error {
+		must(event.Body(ctx))
+		if left--; left == 0 {
+			cancel()
+		}
+		return nil
+	}
+	began := time.Now()
+	switch call {
+	case "submit":
+		for _, body := range bodies {
+			must(client.Submit(ctx, bytes.NewReader(body), peer.SubmitOptions{Register: "orders"}))
+		}
+	case "many":
+		var submissions []peer.Submission
+		for _, body := range bodies {
+			submissions = append(submissions, peer.Submission{Body: body, Register: "orders"})
+		}
+		must(client.SubmitMany(ctx, submissions, peer.SubmitManyOptions{}))
+	case "consume":
+		check(client.Consume(ctx, cursor, handler, peer.ConsumeOptions{Registers: registers}))
+	default:
+		for batch, err := range client.Batches(ctx, cursor, peer.SubscribeOptions{Registers: registers}) {
+			check(err)
+			for _, event := range batch {
+				check(handler(ctx, event))
+			}
+			if left == 0 {
+				break
+			}
 		}
 	}
 	fmt.Println(time.Since(began).Seconds())

@@ -18,10 +18,10 @@ pub(super) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     let built = build_release(workspace, &targets)?;
     let mut command = Command::new(built.join("examples/bench_line"));
     command.arg("--programs").arg(args.programs.as_ref().unwrap_or(&built));
-    if !args.line_options.iter().any(|option| option.starts_with("--nats-server")) {
+    if !args.program_options.iter().any(|option| option.starts_with("--nats-server")) {
         command.arg("--nats-server").arg(assets::build_nats_server()?);
     }
     command.args(args.check.then_some("--check"));
     command.args((args.output == Output::Json).then_some("--json"));
-    run_command(command.args(&args.line_options))
+    run_command(command.args(&args.program_options))
 }
