@@ -116,6 +116,7 @@ mod tests {
                 sent_bytes: 200 * count,
                 received_bytes: 300 * count,
                 latency_buckets: vec![(1.0, count), (f64::INFINITY, count)],
+                recent_latency_max: 1.0,
             };
             history.push(Reading { at: start + INTERVAL * step, totals, outbox: Some(count) });
         }

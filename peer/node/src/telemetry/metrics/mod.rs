@@ -9,6 +9,7 @@ mod members;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use prometheus::core::Metric as _;
@@ -29,8 +30,9 @@ use crate::telemetry::activity::ActivityTotals;
 
 /// Buckets in seconds. 90 % of the peers are to have a transaction within 0.1 to 1 s; the rest is for repair
 /// and days offline.
-const AGE_SECONDS: [f64; 14] =
-    [0.01, 0.025, 0.05, 0.1, 0.2, 0.3, 0.5, 1.0, 2.0, 5.0, 15.0, 60.0, 3600.0, 86400.0];
+const AGE_SECONDS: [f64; 17] = [
+    0.01, 0.025, 0.05, 0.1, 0.2, 0.3, 0.5, 1.0, 2.0, 5.0, 15.0, 60.0, 180.0, 900.0, 3600.0, 14400.0, 86400.0,
+];
 /// Buckets in hops: 0 for a transaction that was fetched or reconciled, 1 or 2 for one that was pushed
 /// through the grid of peers.
 const HOPS: [f64; 6] = [0.0, 1.0, 2.0, 3.0, 5.0, 8.0];
@@ -111,6 +113,8 @@ struct Inner {
     accepted: IntCounter,
     received: IntCounter,
     age: Histogram,
+    /// The greatest age since [`Metrics::activity`] was last called.
+    recent_age_max_ms: AtomicU64,
     hops: Histogram,
     evidence: IntCounterVec,
     bans: IntCounterVec,
@@ -150,6 +154,7 @@ impl Default for Metrics {
                 .counter("transactions_accepted_total", "Transactions submitted to this peer and stored on disk."),
             received: registry
                 .counter("transactions_received_total", "Transactions received from other peers and stored on disk."),
+            recent_age_max_ms: AtomicU64::default(),
             age: registry.histogram(
                 "transaction_age_seconds",
                 "Time from the publication of a transaction until this peer has stored it on disk. Clock differences between the \
@@ -285,6 +290,7 @@ impl Metrics {
                 self.inner.hops.observe(f64::from(*hops));
                 // 0: the clocks of both peers disagree.
                 if *age_ms > 0 {
+                    self.inner.recent_age_max_ms.fetch_max(*age_ms, Ordering::Relaxed);
                     self.inner.age.observe(*age_ms as f64 / 1e3);
                 }
             }
@@ -413,6 +419,7 @@ impl Metrics {
             sent_bytes: self.inner.frames_sent_bytes.iter().map(IntCounter::get).sum(),
             received_bytes: self.inner.frames_received_bytes.get(),
             latency_buckets: buckets.chain([(f64::INFINITY, age.get_sample_count())]).collect(),
+            recent_latency_max: self.inner.recent_age_max_ms.swap(0, Ordering::Relaxed) as f64 / 1e3,
         }
     }
 

@@ -194,10 +194,10 @@ fn the_activity_for_the_dashboard_follows_the_counters() {
     let before = metrics.activity();
     let id = TxId::from_bytes([1; 32]);
     let from = PeerId::of_uri("spiffe://a/b/c");
-    metrics.count_event(&Event::Received { id, from, hops: 1, body_bytes: 100, age_ms: 1_200 });
+    metrics.count_event(&Event::Received { id, from, hops: 1, body_bytes: 100, age_ms: 1_500 });
     metrics.count_sent_frame(SendPriority::Push, 1, 300);
     metrics.count_received_frame(200);
     let after = metrics.activity();
     assert_eq!((after.submitted, after.received, after.sent_bytes, after.received_bytes), (0, 1, 300, 200));
-    assert_eq!(after.latency_since(&before, 0.5), Some(1.5), "the middle of the bucket from 1 to 2 s");
+    assert_eq!(after.latency_since(&before, 0.5), Some(1.25), "between its bucket's start and the maximum");
 }
