@@ -31,6 +31,8 @@ pub(super) struct Observation<'a> {
     pub(super) rejection: Option<&'a str>,
     /// The removed peers whose handover makes no progress, each with the reason.
     pub(super) stuck_handovers: Vec<(&'a str, &'a str)>,
+    /// The ids of the peers' running processes, by name.
+    pub(super) pids: BTreeMap<String, u32>,
     pub(super) now: Timestamp,
 }
 
@@ -192,8 +194,7 @@ impl Monitor {
             );
         }
         for (peer, _) in seen.reports.iter().filter(|(_, report)| report.is_none()) {
-            let problem = Problem::new(Code::PeerAway, peer, format!("{peer} does not answer."));
-            results.add_problem(problem.with_command("See why in its log:", self.commands.show_log(peer)));
+            results.add_problem(self.describe_silence(peer, seen.pids.get(peer).copied()));
         }
         let answering =
             seen.reports.iter().filter_map(|(peer, report)| Some((peer.as_str(), report.as_ref()?)));
@@ -207,6 +208,21 @@ impl Monitor {
             );
         }
         results.problems.extend(self.source.registers().and_then(|(_, state)| describe_registers(&state)));
+    }
+
+    /// A process that is frozen or stuck writes nothing to its log.
+    fn describe_silence(&self, peer: &str, pid: Option<u32>) -> Problem {
+        let Some(pid) = pid else {
+            let problem = Problem::new(Code::PeerAway, peer, format!("{peer} does not answer."));
+            return problem.with_command("See why in its log:", self.commands.show_log(peer));
+        };
+        let step = format!(
+            "Continue a stopped process (state T) with `kill -CONT {pid}`. End a stuck one with `kill -KILL {pid}`, and it is \
+             started again. See its state:"
+        );
+        let command = Command::new(Program::Other, ["ps", "-o", "stat,pcpu,etime", "-p"]);
+        Problem::new(Code::PeerAway, peer, format!("{peer} does not answer, although its process exists."))
+            .with_command(step, command.with_name(&pid.to_string()))
     }
 
     /// Returns an event if a problem has begun or ended, or if its severity or mute has changed.
@@ -276,6 +292,7 @@ mod tests {
                 reports: &reports,
                 rejection,
                 stuck_handovers: Vec::new(),
+                pids: BTreeMap::new(),
                 now,
             };
             monitor.evaluate(&seen).pop().map(|event| serde_json::to_value(event).unwrap())
@@ -291,5 +308,6 @@ mod tests {
         let apart =
             run_round(382, true, None).expect("a and b have answered for three minutes without meeting");
         assert_eq!(apart["problems"][0]["subject"], "PeersApart");
+        assert_eq!(monitor.describe_silence("b", Some(77)).command_line(), "ps -o stat,pcpu,etime -p 77");
     }
 }

@@ -1,15 +1,19 @@
 //! Calls a peer's local API: its status, and the steps by which it leaves the network.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::HOST;
 use http::{Method, Request};
 use serde::Deserialize;
+use serde_json::Value;
 use sorcha_operator_plan::GRID_PEERS_MIN;
 use sorcha_operator_plan::observed::PeerState;
+use sorcha_problems::Code;
 use sorcha_proto::v1::node_client::NodeClient;
 use sorcha_proto::v1::{DrainRequest, DrainResponse};
+use sorcha_text::peer_name;
 use sorcha_web::client::send_request;
 use tokio::net::TcpStream;
 use tonic::transport::Endpoint;
@@ -29,17 +33,25 @@ pub(super) struct PeerStatus {
     pub(super) state: String,
     pub(super) peers_known: u32,
     pub(super) peers_linked: u32,
+    /// The other peers of its network that the peer has banned.
+    #[serde(skip)]
+    peers_banned: usize,
+    /// Other peers refuse it because of a ban.
+    #[serde(skip)]
+    is_banned: bool,
 }
 
 impl PeerStatus {
     /// Whether the peer has the links that it needs in a network of this size. Below `GRID_PEERS_MIN` it
-    /// needs one to every other peer; in a larger network it must be online and know all the others. False
-    /// while it drains.
+    /// needs one to every other peer; in a larger network it must be online and know all the others. A
+    /// link that a ban prevents is not needed. False while it drains.
     pub(super) fn is_linked(&self, peers: usize) -> bool {
-        let others = peers.saturating_sub(1);
+        let others = peers.saturating_sub(1 + self.peers_banned);
         let state = PeerState::parse(self.state.trim_start_matches("STATE_"));
         if state == PeerState::Draining {
             false
+        } else if self.is_banned {
+            true
         } else if peers < GRID_PEERS_MIN {
             self.peers_linked as usize >= others
         } else {
@@ -50,8 +62,25 @@ impl PeerStatus {
 
 /// The peer's status; none if it does not answer.
 pub(super) async fn read_status(api: u16) -> Option<PeerStatus> {
-    let body = call(Method::GET, api, "/v1/status").await?;
-    serde_json::from_slice(&body).ok()
+    let answer = read_json(api, "/v1/status").await?;
+    let mut status = PeerStatus::deserialize(&answer).ok()?;
+    let mut problems = answer["problems"].as_array().into_iter().flatten();
+    status.is_banned = problems
+        .any(|problem| problem["code"] == Code::PeerBanned.as_str() && problem["subject"] == answer["name"]);
+    if answer["bans"].as_u64() > Some(0) {
+        let own_uri = answer["uri"].as_str().unwrap_or_default();
+        let list = read_json(api, "/v1/bans").await.unwrap_or_default();
+        let targets = list["bans"].as_array().into_iter().flatten().filter_map(|ban| ban["who"].as_str());
+        // Only a peer of the same network has a short name.
+        let peers: BTreeSet<&str> =
+            targets.filter(|who| *who != own_uri && peer_name(who, own_uri) != *who).collect();
+        status.peers_banned = peers.len();
+    }
+    Some(status)
+}
+
+async fn read_json(api: u16, path: &str) -> Option<Value> {
+    serde_json::from_slice(&call(Method::GET, api, path).await?).ok()
 }
 
 /// Makes the peer drain: it accepts no submissions and copies what it holds to the remaining peers, which are
@@ -92,7 +121,12 @@ mod tests {
     use super::*;
 
     fn check(state: &str, known: u32, linked: u32, peers: usize, expected: bool) {
-        let status = PeerStatus { state: state.to_owned(), peers_known: known, peers_linked: linked };
+        let status = PeerStatus {
+            state: state.to_owned(),
+            peers_known: known,
+            peers_linked: linked,
+            ..PeerStatus::default()
+        };
         assert_eq!(status.is_linked(peers), expected, "{status:?} of {peers}");
     }
 

@@ -448,6 +448,12 @@ impl Supervisor {
             reports,
             rejection: self.rejection.as_deref(),
             stuck_handovers: self.fleet.stuck_handovers(),
+            pids: self
+                .fleet
+                .planned_endpoints()
+                .into_iter()
+                .filter_map(|peer| Some((peer.name, peer.pid?)))
+                .collect(),
             now: Timestamp::now(),
         });
         if self.monitor.list_own_problems() != problems_before {
