@@ -103,25 +103,29 @@ pub async fn ban_peer(connector: &impl PeerConnector, args: &BanArgs) -> Result<
 
 async fn resolve_ban(client: &Client, args: &BanArgs) -> Result<BanRequest, Failure> {
     let duration_ms = args.length.map_or(0, |length| length.as_millis() as u64);
-    let known = links::known(client).await?;
-    let (who, is_known) = links::find_peer(&known, &args.who)?;
-    // A ban of a misspelt name would have no effect.
-    if !is_known && !is_network(&who) && !is_identity(&who) {
-        let own = client.status().await?;
-        if own.name == who || text::is_end_of(&who, &own.name) {
-            return Err(Failure::Refused("a peer cannot ban itself".to_owned()));
-        }
-        let names: Vec<&str> =
-            known.iter().take(LISTED_MAX).map(|peer| peer_name(&peer.uri, &own.uri)).collect();
-        let more = known.len().checked_sub(LISTED_MAX).filter(|more| *more > 0);
-        let more = more.map_or_default(|more| format!(" and {more} more"));
-        let who = escape::text(&who);
-        let names = escape::text(&names.join(", "));
-        return Err(Failure::Usage(format!(
-            "no peer '{who}' is known here; known: {names}{more}. To ban a peer that has never connected, give its full SPIFFE URI"
-        )));
-    }
+    let who = resolve_target(&links::known(client).await?, &client.own_uri().await?, &args.who)?;
     Ok(BanRequest { who, reason: args.reason.clone(), duration_ms })
+}
+
+/// Turns what a person has typed into the target of a ban at the peer `own_uri`, which knows the peers in
+/// `known`. Refuses a name that none of them has, because such a ban would have no effect.
+pub fn resolve_target(known: &[PeerInfo], own_uri: &str, typed: &str) -> Result<String, Failure> {
+    let (who, is_known) = links::find_peer(known, typed)?;
+    if is_known || is_network(&who) || is_identity(&who) {
+        return Ok(who);
+    }
+    let own_name = peer_name(own_uri, own_uri);
+    if own_name == who || text::is_end_of(&who, own_name) {
+        return Err(Failure::Refused("a peer cannot ban itself".to_owned()));
+    }
+    let names: Vec<&str> = known.iter().take(LISTED_MAX).map(|peer| peer_name(&peer.uri, own_uri)).collect();
+    let more = known.len().checked_sub(LISTED_MAX).filter(|more| *more > 0);
+    let more = more.map_or_default(|more| format!(" and {more} more"));
+    let who = escape::text(&who);
+    let names = escape::text(&names.join(", "));
+    Err(Failure::Usage(format!(
+        "no peer '{who}' is known here; known: {names}{more}. To ban a peer that has never connected, give its full SPIFFE URI"
+    )))
 }
 
 /// `unban`.

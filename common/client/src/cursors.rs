@@ -339,7 +339,7 @@ fn print(
             Cell::new(cursor.position.to_string()),
             Cell::new(cursor.ahead.to_string()),
             if is_hidden { Cell::toned("unknown", Tone::Dim) } else { Cell::new(cursor.behind.to_string()) },
-            flag(cursor.subscribed, Tone::Good),
+            flag(cursor.subscribed && cursor.reader != "none", Tone::Good),
             if is_hidden { Cell::toned("unknown", Tone::Dim) } else { flag(cursor.gap, Tone::Bad) },
         ];
         if has_failures {

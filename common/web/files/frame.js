@@ -49,23 +49,44 @@ export function followTabs({ opened = () => {}, aliases = {} } = {}) {
 }
 
 const CHECK_EVERY_MS = 500;
+const UNAUTHORIZED_STATUS = 401;
+
+/** @typedef {Error & {status?: number}} Failure */
+/** @typedef {{answered: () => void, failed: (error: Failure) => void}} Outcomes */
+
+/** @type {(server: string, failure?: Failure) => string} */
+function describeSilence(server, failure) {
+  if (failure?.status === UNAUTHORIZED_STATUS) return `The ${server} no longer accepts the token. Reload the page to enter the new one.`;
+  if (failure?.status) return `The ${server} answers with an error: ${failure.message}.`;
+  return `The ${server} does not answer${failure ? `: ${failure.message}` : ""}.`;
+}
 
 /**
  * Marks the page as out of date when `server` has not answered for `limitMs`. The caller reports each answer and each failure.
- * @type {(server: string, limitMs: number) => {answered: () => void, failed: (error: Error) => void}}
+ *
+ * `part` does the same for a request on which only a part of the page depends, while that part `isShown`.
+ * @type {(server: string, limitMs: number) => Outcomes & {part: (isShown: () => boolean) => Outcomes}}
  */
 export function watchFreshness(server, limitMs) {
   let answeredAt = Date.now();
-  let reason = "";
+  /** @type {Failure | undefined} */
+  let failure;
   // Counted in checks, not by the clock: a page that is hidden, busy or asleep sends no requests, and that is not the server's fault.
   let silentMs = 0;
+  /** @type {{isShown: () => boolean, answeredAt?: number, failure?: Failure}[]} */
+  const parts = [];
   function show() {
     const isStale = silentMs > limitMs;
+    const failing = failure ? undefined : parts.find((part) => part.failure && part.isShown());
     document.body.classList.toggle("is-stale", isStale);
-    $("stale").hidden = !isStale;
-    if (!isStale) return;
-    say($("stale"), `The ${server} does not answer${reason}. This page shows the state at ${when(answeredAt)}.`);
-    say($("state"), "unknown", "quiet");
+    $("stale").hidden = !isStale && !failing;
+    if (isStale) {
+      say($("stale"), `${describeSilence(server, failure)} This page shows the state at ${when(answeredAt)}.`);
+      say($("state"), "unknown", "quiet");
+    } else if (failing) {
+      const age = failing.answeredAt ? ` It shows the state at ${when(failing.answeredAt)}.` : "";
+      say($("stale"), `A part of this page cannot be read: ${failing.failure?.message}.${age}`);
+    }
   }
   setInterval(() => {
     silentMs = document.hidden ? 0 : silentMs + CHECK_EVERY_MS;
@@ -74,12 +95,21 @@ export function watchFreshness(server, limitMs) {
   return {
     answered() {
       answeredAt = Date.now();
-      reason = "";
+      failure = undefined;
       silentMs = 0;
       show();
     },
     failed(error) {
-      reason = ` (${error.name === "TimeoutError" ? "timed out" : error.message})`;
+      failure = error;
+    },
+    part(isShown) {
+      /** @type {(typeof parts)[number]} */
+      const part = { isShown };
+      parts.push(part);
+      return {
+        answered: () => Object.assign(part, { answeredAt: Date.now(), failure: undefined }),
+        failed: (error) => (part.failure = error),
+      };
     },
   };
 }

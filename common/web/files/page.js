@@ -38,10 +38,29 @@ export const el = (tag, attributes = {}, ...children) => fill(document.createEle
 /** @type {(tag: string, attributes?: Attributes, ...children: Child[]) => SVGElement} */
 export const svg = (tag, attributes = {}, ...children) => fill(document.createElementNS("http://www.w3.org/2000/svg", tag), attributes, children);
 
+/**
+ * Appends the parts one by one, because there may be more than one call takes as arguments.
+ * @type {(parent: HTMLElement, parts: (string | HTMLElement)[]) => HTMLElement}
+ */
+export function append(parent, parts) {
+  for (const part of parts) parent.append(typeof part === "string" ? plain(part) : part);
+  return parent;
+}
+
 /** @type {(label: string, pressed: () => void, attributes?: Attributes) => HTMLElement} */
 export function button(label, pressed, attributes = {}) {
   const made = el("button", { type: "button", ...attributes }, label);
   made.addEventListener("click", pressed);
+  return made;
+}
+
+/**
+ * A button in a list that its action changes. The second click of a double click is ignored, because another item may be there by then.
+ * @type {(pressed: () => void, attributes?: Attributes) => HTMLElement}
+ */
+export function itemButton(pressed, attributes = {}) {
+  const made = el("button", { type: "button", ...attributes });
+  made.addEventListener("click", (click) => click.detail < 2 && pressed());
   return made;
 }
 
@@ -72,14 +91,26 @@ export function say(node, said, tone = "") {
 }
 
 /**
- * The parts of `text`, with each of the `words` in a `mark` element, in any letter case.
- * @type {(text: string, words: string[]) => (string | HTMLElement)[]}
+ * Says the result of an action with its time, because the text stays when the state changes.
+ * @type {(node: HTMLElement, said: string, tone?: string) => void}
  */
-export function marked(text, words) {
+export const sayResult = (node, said, tone) => say(node, `${when(Date.now())}: ${said}`, tone);
+
+/**
+ * Splits `text` at the `words`, in any letter case. Every second part is one of the words.
+ * @type {(text: string, words: string[]) => string[]}
+ */
+export function splitAtWords(text, words) {
   if (words.length === 0) return [text];
   const choices = words.map((word) => word.replace(/[\\^$.*+?()[\]{}|/]/g, "\\$&"));
-  return text.split(new RegExp(`(${choices.join("|")})`, "iu")).map((part, at) => (at % 2 === 1 ? el("mark", {}, part) : part));
+  return text.split(new RegExp(`(${choices.join("|")})`, "iu"));
 }
+
+/**
+ * The parts of `text`, with each of the `words` in a `mark` element.
+ * @type {(text: string, words: string[]) => (string | HTMLElement)[]}
+ */
+export const marked = (text, words) => splitAtWords(text, words).map((part, at) => (at % 2 === 1 ? el("mark", {}, part) : part));
 
 const COPIED_MS = 2_000;
 

@@ -1,7 +1,8 @@
-// Shows the problems that a peer or the operator reports. The pages never decide themselves what is a problem.
+// Shows the problems and mutes that a peer or the operator reports. The pages never decide themselves what is a problem.
 // @ts-check
 
-import { button, copyButton, count, counted, el, keyedChildren, listed, say, when } from "./page.js";
+import { $, button, copyButton, count, counted, el, itemButton, keyedChildren, listed, say, when } from "./page.js";
+import { Rows } from "./table.js";
 
 /**
  * @typedef {object} Problem
@@ -14,9 +15,11 @@ import { button, copyButton, count, counted, el, keyedChildren, listed, say, whe
  * @property {string} command
  * @property {string[]} seenBy
  * @property {number} mutedUntilUnixMs
+ * @property {boolean} [mustMuteElsewhere] Only a peer that reports it can mute it.
  */
 
-/** @typedef {{health: string, problems: Problem[], unknownPeerCount?: number, unknownPeers?: string[]}} ProblemReport */
+/** @typedef {{code: string, subject: string, untilUnixMs: number, peer: string, isOwn?: boolean}} Mute */
+/** @typedef {{health: string, problems: Problem[], mutes?: Mute[], unknownPeers?: string[], unlinkedPeerCount?: number}} ProblemReport */
 /** @typedef {Problem & {key: string, isFolded: boolean}} ListedProblem */
 /** @typedef {{label: (problem: Problem) => string, press: (problem: Problem) => void}} ProblemAction */
 
@@ -41,22 +44,22 @@ export function headline({ health, problems }) {
   const parts = [isKnown(health) ? health : "unknown", active > 0 && counted(active, "problem"), muted > 0 && `${count(muted)} muted`];
   const text = parts.filter(Boolean).join(", ");
   if (health === "failing") return [text, "bad"];
-  if (active > 0) return [text, "warn"];
-  return [text, isKnown(health) ? "good" : "quiet"];
+  return [text, active > 0 || !isKnown(health) ? "warn" : "good"];
 }
 
 /**
- * The sentence below the list, and its tone. It says "No problems" only if every peer has said so.
- * @type {(report: ProblemReport) => [string, string?]}
+ * The sentence below the list, and its tone.
+ * @type {(report: ProblemReport, allClear: string) => [string, string]}
  */
-function conclusion({ health, problems, unknownPeerCount = 0, unknownPeers = [] }) {
-  if (unknownPeerCount > 0) {
-    const peers = unknownPeers.length > 0 ? listed(unknownPeers, unknownPeerCount) : counted(unknownPeerCount, "peer");
-    const others = isKnown(health) && problems.length === 0 ? " The other peers report no problem." : "";
-    return [`The health of ${peers} is unknown.${others}`, "quiet"];
-  }
-  if (!isKnown(health)) return ["The health of the network is unknown at the moment.", "quiet"];
-  return problems.length === 0 ? ["No problems. Nothing needs your attention.", "good"] : [""];
+function conclusion({ health, problems, unknownPeers = [], unlinkedPeerCount = 0 }, allClear) {
+  const because = unknownPeers.length > 0 && `because no report has come from ${listed(unknownPeers)}.`;
+  if (!isKnown(health)) return [`The health of the network is unknown${because ? `, ${because}` : " at the moment."}`, "warn"];
+  const unlinked =
+    unlinkedPeerCount > 0 &&
+    `In a large network, a peer links to only some others, so this one has not asked ${counted(unlinkedPeerCount, "peer")}. ` +
+      "Their own dashboards show their problems, and so does the operator's.";
+  if (problems.length === 0) return [unlinked ? `No problems at this peer and those linked to it. ${unlinked}` : allClear, "good"];
+  return [[because && `There may be more problems, ${because}`, unlinked].filter(Boolean).join(" "), "quiet"];
 }
 
 /** @param {Problem} problem */
@@ -66,7 +69,7 @@ function circumstances(problem) {
     code,
     sinceUnixMs > 0 && `since ${when(sinceUnixMs)}`,
     seenBy.length > 0 && `reported by ${listed(seenBy)}`,
-    isMuted(problem) && `muted until ${when(mutedUntilUnixMs)}`,
+    isMuted(problem) ? `muted until ${when(mutedUntilUnixMs)}` : problem.mustMuteElsewhere && "can be muted only there",
   ];
   return parts.filter(Boolean).join(" · ");
 }
@@ -87,7 +90,7 @@ function createItem(action) {
   let shown;
   const [severity, message, command, about] = [el("span", { class: "badge" }), el("strong"), el("code"), el("small")];
   const nextStep = el("p", { class: "next-step" });
-  const actionButton = button("", () => action?.press(shown), { class: "action" });
+  const actionButton = itemButton(() => action?.press(shown), { class: "action" });
   const commandLine = el("p", { class: "command" }, command, copyButton(command));
   const node = el("li", {}, severity, el("div", {}, message, nextStep, commandLine, about), actionButton);
   /** @param {ListedProblem} problem */
@@ -113,9 +116,10 @@ function createItem(action) {
  * Fills `parent` with the list, in the order of the report.
  * @param {HTMLElement} parent
  * @param {ProblemAction} [action] A button beside each problem that has a label.
+ * @param {string} [allClear] What the page says if there is no problem.
  * @returns {(report: ProblemReport) => void}
  */
-export function problemList(parent, action) {
+export function problemList(parent, action, allClear = "No problems. Nothing needs your attention.") {
   /** @type {ProblemReport} */
   let latest;
   let isUnfolded = false;
@@ -139,7 +143,28 @@ export function problemList(parent, action) {
     fold.hidden = total <= UNFOLDED_MAX;
     fold.ariaExpanded = String(isUnfolded);
     say(fold, isUnfolded ? "Show fewer" : `Show ${total > LISTED_MAX ? `the first ${LISTED_MAX} of` : "all"} ${count(total)} problems`);
-    say(note, ...conclusion(report));
+    say(note, ...conclusion(report, allClear));
   }
   return show;
+}
+
+/**
+ * Lists the mutes in force, also those whose problem has ended: they would hide its return.
+ * @param {(mute: Mute) => void} [unmute] Ends a mute that `isOwn`.
+ * @returns {(report: ProblemReport) => void}
+ */
+export function muteTable(unmute) {
+  /** @type {Rows<{mutes: Mute[]}>} Each row has the mutes of one code and subject, which several peers may have. */
+  const rows = new Rows($("mutes-table"), [
+    { name: "Code", cell: ({ mutes }) => mutes[0].code },
+    { name: "Subject", long: true, cell: ({ mutes }) => mutes[0].subject || ["any", "quiet"] },
+    { name: "Until", cell: ({ mutes }) => when(Math.max(...mutes.map((mute) => mute.untilUnixMs))) },
+    { name: "Set at", long: true, cell: ({ mutes }) => listed(mutes.map((mute) => mute.peer)) },
+    { name: "", optional: true, press: ({ mutes }) => unmute?.(mutes[0]), cell: ({ mutes }) => (mutes.some((mute) => mute.isOwn) ? "Unmute" : "") },
+  ]);
+  return ({ mutes = [] }) => {
+    const groups = Map.groupBy(mutes, ({ code, subject }) => `${code} ${subject}`);
+    rows.show([...groups].map(([key, mutes]) => ({ key, mutes })));
+    $("mutes").hidden = mutes.length === 0;
+  };
 }

@@ -1,7 +1,7 @@
 // Tables that show one page of rows at a time. On a narrow screen, the style sheet turns each row into a card.
 // @ts-check
 
-import { button, compareTexts, count, counted, el, keyedChildren, marked, say, search } from "./page.js";
+import { button, compareTexts, count, counted, el, itemButton, keyedChildren, marked, say, search } from "./page.js";
 
 /**
  * @template T
@@ -27,96 +27,73 @@ const CELL_CLASSES = /** @type {const} */ (["number", "long", "press"]);
 /** @type {<T>(column: Column<T>, item: T) => string[]} */
 const content = (column, item) => [column.cell(item)].flat();
 
+export const defaultPageSize = () => (NARROW.matches ? CARDS_PER_PAGE : ROWS_PER_PAGE);
+
 /**
- * The rows of a table, which lies in an element of the class `wide`.
+ * A table with buttons that turn its page. It lies in an element of the class `wide`.
  * @template T
  */
-export class Rows {
-  /** @type {(T & {key: string | number})[]} */
-  #items = [];
-  #page = 0;
-  #isPartial = false;
-  /** The rows on a page, if the reader has chosen their number. */
-  chosenPageSize = 0;
-  /** Called when the reader has turned the page. */
-  turned = () => {};
+export class Table {
   #table;
   #columns;
   #showRows;
   #none;
   #position = el("span");
-  #previous = button("Previous", () => this.#turnBy(-1));
-  #next = button("Next", () => this.#turnBy(1));
-  #pager = el("p", { class: "pager", hidden: true }, this.#position, this.#previous, this.#next);
+  /** @type {HTMLElement} */
+  #previous;
+  /** @type {HTMLElement} */
+  #next;
+  #pager;
 
   /**
    * @param {HTMLElement} table
    * @param {Column<T>[]} columns
-   * @param {string} [none] The sentence that replaces an empty table.
+   * @param {string} none The sentence that replaces an empty table.
+   * @param {(pages: number) => void} turn Called with -1 or 1 when the reader asks for another page.
    */
-  constructor(table, columns, none = "") {
+  constructor(table, columns, none, turn) {
     const body = el("tbody");
     this.#table = table;
     this.#columns = columns;
     this.#showRows = keyedChildren(body, () => this.#createRow());
     this.#none = el("p", { class: "none", hidden: true }, none);
+    [this.#previous, this.#next] = Object.entries({ Previous: -1, Next: 1 }).map(([label, pages]) => {
+      const made = button(label, () => {
+        if (made.ariaDisabled === "true") return;
+        if (table.getBoundingClientRect().top < 0) table.scrollIntoView();
+        turn(pages);
+      });
+      return made;
+    });
+    this.#pager = el("p", { class: "pager", hidden: true }, this.#position, this.#previous, this.#next);
     this.heads = columns.map(({ name, number }) => el("th", { scope: "col", class: number && "number" }, name));
     table.hidden = true;
     table.replaceChildren(el("thead", {}, el("tr", {}, ...this.heads)), body);
     table.parentElement?.after(this.#none, this.#pager);
-    NARROW.addEventListener("change", () => this.turnTo(this.#page));
   }
 
   /**
-   * `items`: in the order wanted, each with a `key`.
+   * Shows the items of one page, each with a `key`.
    * @param {(T & {key: string | number})[]} items
-   * @param {boolean} [isPartial] Whether further items may follow.
+   * @param {object} place
+   * @param {number} place.skipped The number of items before the page.
+   * @param {number} place.total The number of items that are known.
+   * @param {boolean} [place.isPartial] Whether further items may follow those.
+   * @param {T[]} [place.all] The items that decide whether an optional column is shown.
    */
-  show(items, isPartial = false) {
-    this.#items = items;
-    this.#isPartial = isPartial;
+  show(items, { skipped, total, isPartial = false, all = items }) {
+    const end = skipped + items.length;
     this.#table.hidden = items.length === 0;
     this.#none.hidden = items.length > 0;
-    this.turnTo(this.#page);
-  }
-
-  /** The page that is shown, counted from 0. */
-  get page() {
-    return this.#page;
-  }
-
-  get pageSize() {
-    return this.chosenPageSize || (NARROW.matches ? CARDS_PER_PAGE : ROWS_PER_PAGE);
-  }
-
-  /** @param {number} pages */
-  #turnBy(pages) {
-    const before = this.#page;
-    this.turnTo(before + pages);
-    if (this.#page === before) return;
-    if (this.#table.getBoundingClientRect().top < 0) this.#table.scrollIntoView();
-    this.turned();
-  }
-
-  /**
-   * Shows the page with this number, counted from 0, or the nearest one that exists.
-   * @param {number} page
-   */
-  turnTo(page) {
-    const size = this.pageSize;
-    const lastPage = Math.max(0, Math.ceil(this.#items.length / size) - 1);
-    this.#page = Math.max(0, Math.min(page, lastPage));
-    const first = this.#page * size;
-    const items = this.#items.slice(first, first + size);
     this.#columns.forEach((column, at) => {
-      if (column.optional) this.heads[at].hidden = !this.#items.some((item) => content(column, item)[0]);
+      if (column.optional) this.heads[at].hidden = !all.some((item) => content(column, item)[0]);
     });
     this.#showRows(items);
-    this.#pager.hidden = lastPage === 0;
-    say(this.#position, `${count(first + 1)} to ${count(first + items.length)} of ${count(this.#items.length)}${this.#isPartial ? " or more" : ""}`);
+    this.#pager.hidden = skipped === 0 && end === total;
+    say(this.#position, items.length > 0 ? `${count(skipped + 1)} to ${count(end)} of ${count(total)}${isPartial ? " or more" : ""}` : "");
     // A button with `disabled` would lose the keyboard's focus.
-    this.#previous.ariaDisabled = String(this.#page === 0);
-    this.#next.ariaDisabled = String(this.#page === lastPage);
+    this.#previous.ariaDisabled = String(skipped === 0);
+    this.#next.ariaDisabled = String(end === total);
   }
 
   #createRow() {
@@ -124,7 +101,7 @@ export class Rows {
     let shown;
     const cells = this.#columns.map((column) => {
       const { name, press, link, dot } = column;
-      const value = press ? button("", () => press(shown)) : el(link ? "a" : "span", { class: dot && "dot" });
+      const value = press ? itemButton(() => press(shown)) : el(link ? "a" : "span", { class: dot && "dot" });
       return el("td", { class: CELL_CLASSES.find((kind) => column[kind]), "data-label": name }, value);
     });
     /** @param {T & {key: string | number}} item */
@@ -143,6 +120,46 @@ export class Rows {
       });
     };
     return { node: el("tr", {}, ...cells), update };
+  }
+}
+
+/**
+ * A table that has all its items, and turns its pages itself.
+ * @template T
+ */
+export class Rows {
+  /** @type {(T & {key: string | number})[]} */
+  #items = [];
+  #page = 0;
+  #table;
+
+  /**
+   * @param {HTMLElement} table
+   * @param {Column<T>[]} columns
+   * @param {string} [none] The sentence that replaces an empty table.
+   */
+  constructor(table, columns, none = "") {
+    this.#table = new Table(table, columns, none, (pages) => this.turnTo(this.#page + pages));
+    this.heads = this.#table.heads;
+    NARROW.addEventListener("change", () => this.#items.length > 0 && this.turnTo(this.#page));
+  }
+
+  /** @param {(T & {key: string | number})[]} items In the order wanted. */
+  show(items) {
+    this.#items = items;
+    this.turnTo(this.#page);
+  }
+
+  /**
+   * Shows the page with this number, counted from 0, or the nearest one that exists.
+   * @param {number} page
+   */
+  turnTo(page) {
+    const all = this.#items;
+    const size = defaultPageSize();
+    this.#page = Math.max(0, Math.min(page, Math.ceil(all.length / size) - 1));
+    const skipped = this.#page * size;
+    this.#table.show(all.slice(skipped, skipped + size), { skipped, total: all.length, all });
   }
 }
 

@@ -36,6 +36,13 @@ fn an_invalid_manifest_fails_the_check_until_it_is_muted_or_corrected() -> anyho
 }
 
 #[test]
+fn a_network_with_a_ban_becomes_ready() -> anyhow::Result<()> {
+    let mut network = Network::start("apart", 3)?;
+    network.cli("0", &["ban", "peers-1", "--yes"])?.ok()?;
+    network.restart(|_| Ok(()))
+}
+
+#[test]
 fn a_command_on_the_dashboard_of_any_peer_acts_on_the_peer_with_the_problem() -> anyhow::Result<()> {
     let network = Network::start("pasted", 3)?;
     // A register with one member is a problem at once.

@@ -55,10 +55,7 @@ impl<'a> ProblemReader<'a> {
                     namespace: self.cluster.namespace.clone(),
                     network: network.name_any(),
                 };
-                let answers = self.collect_answers(peers).await;
-                let mut list = NetworkProblems::refresh(&status, &answers, &style);
-                list.note_silent_peers(&answers);
-                list
+                NetworkProblems::refresh(&status, &self.collect_answers(peers).await, &style)
             }
             None => NetworkProblems::from_status(&status),
         };

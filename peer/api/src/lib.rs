@@ -52,6 +52,7 @@ pub mod testing;
 #[cfg(test)]
 mod tests;
 
+pub use self::mutes::is_mute_shared;
 pub use self::problems::monitor_problems;
 pub use self::server::{serve_admin, serve_local};
 pub use self::state::LocalApi;

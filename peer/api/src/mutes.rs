@@ -115,12 +115,20 @@ impl Mutes {
 
     /// The latest mutes in force that other peers and the operator may see.
     pub(crate) fn list_shared(&self, now_unix_ms: u64) -> Vec<v1::Mute> {
-        let shared = self.list_in_force(now_unix_ms).into_iter().rev().filter(|mute| {
-            mute.subject.len() <= SHARED_SUBJECT_BYTES_MAX
-                && !UNSHARED_CODE_PREFIXES.iter().any(|prefix| mute.code.starts_with(prefix))
-        });
+        let shared = self
+            .list_in_force(now_unix_ms)
+            .into_iter()
+            .rev()
+            .filter(|mute| is_mute_shared(&mute.code, &mute.subject));
         shared.take(SHARED_MAX).map(v1::Mute::from).collect()
     }
+}
+
+/// Whether a mute applies to the list of the whole network. Any other mute applies only to the problems of
+/// the peer that has it.
+pub fn is_mute_shared(code: &str, subject: &str) -> bool {
+    subject.len() <= SHARED_SUBJECT_BYTES_MAX
+        && !UNSHARED_CODE_PREFIXES.iter().any(|prefix| code.starts_with(prefix))
 }
 
 /// Marks the problems that one of the mutes covers. The longest mute counts.

@@ -1,5 +1,6 @@
 //! `LocalApi`, the state that all requests to the local API share.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -12,7 +13,7 @@ use sorcha_peer_node::presence::reports::Reports;
 use sorcha_peer_node::telemetry::metrics::Metrics;
 use sorcha_peer_node::telemetry::readiness::Readiness;
 use sorcha_tasks::spawn_essential;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::body_budget::BodyBudget;
@@ -49,6 +50,8 @@ pub struct LocalApi {
     pub(crate) cursors: Arc<CursorDriver>,
     pub(crate) mutes: Arc<Mutes>,
     pub(crate) ingest_refusals: IngestRefusals,
+    /// The URIs of the peers that were away at the last check for problems, each with the time since when.
+    pub(crate) away: watch::Sender<BTreeMap<String, u64>>,
     pub(crate) metrics: Metrics,
     /// Cancelled when the peer stops, which ends all streams.
     pub(crate) shutdown: CancellationToken,
@@ -65,6 +68,7 @@ impl LocalApi {
             cursors,
             mutes: Arc::new(Mutes::load(Some(node.state_directory()))),
             ingest_refusals: IngestRefusals::default(),
+            away: watch::Sender::default(),
             metrics: Metrics::default(),
             node,
             readiness,

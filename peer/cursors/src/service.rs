@@ -37,6 +37,9 @@ use crate::unserved::UnservedCursors;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CursorStatus {
     pub is_subscribed: bool,
+    pub has_stream: bool,
+    /// A consumer waits for a batch, or was heard lately.
+    pub has_active_consumer: bool,
     /// The number of the current or last subscription; 0 if there was none.
     pub generation: u64,
     pub consumers: GroupStatus,
@@ -136,6 +139,9 @@ impl CursorService {
         let group = sessions.groups.get(name).filter(|group| group.session().is_current(store));
         CursorStatus {
             is_subscribed: group.is_some() || sessions.streams.contains_key(name),
+            has_stream: sessions.streams.contains_key(name),
+            has_active_consumer: group
+                .is_some_and(|group| group.has_waiters() || group.has_active_consumer(now)),
             generation: sessions.get(name).map_or(0, |session| session.generation),
             consumers: group.map_or_default(|group| group.status(now)),
         }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 use sorcha_cli::Failure;
 use sorcha_cli::text::is_end_of;
-use sorcha_problems::{Command, Problem, Severity};
+use sorcha_peer_api::dashboard::OperatorProblem;
 
 /// `endpoints.json`.
 #[derive(Debug, Deserialize)]
@@ -16,32 +16,6 @@ pub(super) struct LocalNetwork {
     pub(super) peers: Vec<LocalPeer>,
     #[serde(default)]
     pub(super) problems: Vec<OperatorProblem>,
-}
-
-/// A problem that only the operator knows, in the form of an entry of `status.problems`.
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub(super) struct OperatorProblem {
-    code: String,
-    severity: String,
-    subject: String,
-    message: String,
-    next_step: String,
-    command: String,
-}
-
-impl From<OperatorProblem> for Problem {
-    fn from(entry: OperatorProblem) -> Self {
-        Self {
-            code: entry.code,
-            severity: Severity::parse(&entry.severity).unwrap_or_default(),
-            subject: entry.subject,
-            message: entry.message,
-            next_step: entry.next_step,
-            command: Command::parse(&entry.command),
-            ..Self::default()
-        }
-    }
 }
 
 #[derive(Debug, Clone, Deserialize)]

@@ -3,6 +3,7 @@
 use sorcha_cli::{Console, Failure, Format, escape, problems};
 use sorcha_client::problems::list_problems;
 use sorcha_client::{PeerConnector as _, members, several};
+use sorcha_peer_api::is_mute_shared;
 use sorcha_problems::wording::count;
 use sorcha_problems::{Code, Problem, merge, sort};
 use sorcha_proto::v1::{self, ListMembersRequest, Mute};
@@ -129,8 +130,11 @@ pub(super) async fn show_local(
     answers.judge(check)
 }
 
+/// The mutes of a peer that apply to the whole network.
 async fn read_mutes(options: &GlobalOptions) -> Result<Vec<Mute>, Failure> {
-    Ok(list_problems(&options.connect().await?, false).await?.mutes)
+    let mut mutes = list_problems(&options.connect().await?, false).await?.mutes;
+    mutes.retain(|mute| is_mute_shared(&mute.code, &mute.subject));
+    Ok(mutes)
 }
 
 /// Lets the selected peer ask the other peers of its network.

@@ -41,7 +41,8 @@ const DONE: Duration = Duration::from_secs(1);
 /// dashboard::large`; with 1000 the examples `bench` and `page_of_crowd` must be built too.
 fn asked_for() -> (u32, Duration) {
     let peers = std::env::var("SORCHA_DASHBOARD_PEERS").ok().and_then(|text| text.parse().ok());
-    peers.map_or((20, LOADED_SOMETIME), |peers| (peers, LOADED))
+    // So many that peers no longer link to all others.
+    peers.map_or((26, LOADED_SOMETIME), |peers| (peers, LOADED))
 }
 
 /// Peers that run, and where they are to be seen.
@@ -140,6 +141,13 @@ fn many_peers_are_soon_on_the_page() -> anyhow::Result<()> {
         let answered = began.elapsed();
         let is_answered_soon = began.elapsed_without_load() < limit;
         let done = filter(&browser, rows)?;
+        if peers <= APART_MAX {
+            browser.until(
+                "that all is well",
+                ANSWERED_SOMETIME,
+                &super::element_contains("problems", "No problems"),
+            )?;
+        }
         // It has followed them for a while.
         std::thread::sleep(Duration::from_secs(10));
         browser.devtools("HeapProfiler.collectGarbage", &json!({}))?;

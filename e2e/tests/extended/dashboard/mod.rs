@@ -1,6 +1,10 @@
 //! The dashboards in a real browser, against real peers.
 
 mod accessible;
+mod bans;
+mod cursors;
+mod forwarded;
+mod health;
 mod large;
 mod partners;
 mod peer;
@@ -11,6 +15,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use rustix::process::Signal;
 use sorcha_e2e::browser::Browser;
+use sorcha_e2e::client::submit;
 use sorcha_e2e::network::Network;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::bootstrap;
@@ -47,6 +52,27 @@ fn problem(code: &str, subject: &str) -> String {
 fn filter(browser: &Browser, id: &str, text: &str) -> anyhow::Result<()> {
     let input = format!("document.getElementById('{id}')");
     browser.run(&format!("{input}.value = '{text}'; {input}.dispatchEvent(new Event('input'))")).map(drop)
+}
+
+/// Clicks the first element that the CSS selector matches, once there is one.
+fn click(browser: &Browser, selector: &str) -> anyhow::Result<()> {
+    let element = format!("document.querySelector({})", serde_json::json!(selector));
+    browser.until(selector, NOTICED, &element)?;
+    browser.run(&format!("{element}.click()")).map(drop)
+}
+
+/// Clicks the first button with this label in the element with this id, once there is one.
+fn press(browser: &Browser, id: &str, label: &str) -> anyhow::Result<()> {
+    let button = format!(
+        "[...document.querySelectorAll('#{id} button')].find((one) => one.textContent === '{label}')"
+    );
+    browser.until(label, NOTICED, &button)?;
+    browser.run(&format!("window.confirm = () => true; {button}.click()")).map(drop)
+}
+
+/// Waits until the element with this id contains `text`.
+fn await_text(browser: &Browser, id: &str, text: &str) -> anyhow::Result<()> {
+    browser.until(text, NOTICED, &element_contains(id, text))
 }
 
 /// Submits a transaction. `register` is encoded for a URL.
@@ -87,6 +113,15 @@ fn await_shown(
     Ok(())
 }
 
+/// The list of members and the problem give the same time since when a peer is away.
+fn check_away_time(browser: &Browser, network: &Network, name: &str) -> anyhow::Result<()> {
+    browser.open(&format!("http://{}/dashboard/", network.endpoint("-0")?.admin))?;
+    let find_time = "textContent.match(/since ([^·]*?\\d\\d:\\d\\d:\\d\\d)/)[1]";
+    let of_member = format!("document.getElementById('members-table').{find_time}");
+    let of_problem = format!("{}.querySelector('small').{find_time}", problem("PeerAway", name));
+    browser.until("one time since when it is away", NOTICED, &format!("{of_member} === {of_problem}"))
+}
+
 #[test]
 fn a_network_is_on_one_page_and_a_test_reaches_all_of_it() -> anyhow::Result<()> {
     let browser = require!(Browser::start(1280, 1100)?);
@@ -117,8 +152,12 @@ fn a_network_is_on_one_page_and_a_test_reaches_all_of_it() -> anyhow::Result<()>
     let silent = stages.iter().try_for_each(|(description, expression)| {
         browser.until(description, NOTICED * 3, &format!("{expression} && {others_work}"))
     });
+    let silent = silent
+        .and_then(|()| await_text(&browser, "problems", &format!("kill -CONT {}", frozen.pid)))
+        .and_then(|()| check_away_time(&browser, &network, &frozen.name));
     kill(frozen.pid, Signal::CONT);
     silent?;
+    browser.open(&format!("http://{address}/"))?;
     browser.until("that it is back", NOTICED, &element_contains("where", "3 of 3 peers are online"))?;
     let (code, body) = ask(&address, "/v1/networks/local/another").context("it answers")?;
     ensure!(code == 404 && body.contains("there is no network local/another"), "{code}: {body}");
@@ -172,30 +211,6 @@ fn any_peer_shows_which_members_are_away_and_how_far_they_are_behind() -> anyhow
     browser.run("location.hash = 'registers'")?;
     let cursor = "document.querySelector('#cursors-table tbody tr')?.lastChild.textContent === 'connected'";
     await_shown(&browser, "that the cursor is in use", ABSENCE_SHOWN, cursor)
-}
-
-#[test]
-fn a_parked_transaction_is_shown_retried_and_dropped() -> anyhow::Result<()> {
-    let browser = require!(Browser::start(1280, 1100)?);
-    let peer = Solo::launch("alice")?;
-    peer.submit("a bad order")?.ok()?;
-    let fail = || -> anyhow::Result<()> {
-        park_next(&peer.api(), &HOSTILE.replace(' ', "+").replace('<', "%3C").replace('>', "%3E"))?;
-        browser.until("the reason", NOTICED, &page_contains(HOSTILE))
-    };
-    let press = |label: &str| {
-        let find = format!(
-            "[...document.querySelectorAll('#parked-table button')].find((it) => it.textContent === '{label}')"
-        );
-        browser.run(&format!("window.confirm = () => true; {find}.click()"))
-    };
-    browser.open(&format!("http://{}/dashboard/#registers", peer.admin()))?;
-    fail()?;
-    press("Retry")?;
-    browser.until("that it is retried", NOTICED, &page_contains("being retried"))?;
-    fail()?;
-    press("Drop")?;
-    browser.until("that it is gone", NOTICED, "document.getElementById('parked').hidden")
 }
 
 #[test]
@@ -339,45 +354,6 @@ fn a_page_that_is_opened_late_shows_how_it_began_and_names_as_they_are() -> anyh
 }
 
 #[test]
-fn a_peer_is_kept_out_and_let_in_again_by_a_person() -> anyhow::Result<()> {
-    let browser = require!(Browser::start(1280, 900)?);
-    let alice = Solo::prepare("alice")?;
-    let bob = alice.beside("bob")?;
-    bob.configure(&bootstrap([&alice]))?;
-    let _alice = alice.start()?;
-    let _bob = bob.start()?;
-    browser.open(&format!("http://{}/dashboard/#peers", alice.admin()))?;
-    let row = "document.querySelector('#peers-table tbody')?.innerText";
-    browser.until("bob as linked", NOTICED, &format!("{row}.includes('stream')"))?;
-
-    browser.run("document.querySelector('#peers-table tbody button').click()")?;
-    await_shown(&browser, "how long bob takes to answer", SHOWN, &page_contains("bob answered after"))?;
-    browser.until("bytes a second", NOTICED, &format!("/ B\\/s/.test({row})"))?;
-    browser.run("document.querySelector('#peers-table tbody td:last-child button').click()")?;
-    let ban_target = browser.run("return document.getElementById('ban-who').value")?;
-    ensure!(ban_target == "spiffe://solo.test/solo/bob", "{ban_target}");
-    browser.run(&format!("document.getElementById('ban-reason').value = {}", serde_json::json!(HOSTILE)))?;
-    browser.run("document.getElementById('ban-for').value = '0'")?;
-    browser.run("document.getElementById('ban-do').click()")?;
-    await_shown(&browser, "who is kept out, and why", SHOWN, &page_contains(HOSTILE))?;
-    await_shown(&browser, "that the ban has no end", SHOWN, &element_contains("bans-table", "never"))?;
-    await_shown(&browser, "bob as banned", SHOWN, &format!("{row}.includes('banned')"))?;
-    let kept = alice.cli(&["bans", "-o", "json"])?.ok()?.text();
-    ensure!(kept.contains("\"by\": \"person\"") && kept.contains("onerror"), "{kept}");
-
-    browser.run("document.querySelector('#bans-table tbody button').click()")?;
-    await_shown(&browser, "nobody", SHOWN, &page_contains("There are no bans."))?;
-    ensure!(alice.cli(&["bans"])?.ok()?.text().contains("there are no bans"));
-    browser.run("document.getElementById('ban-open').click()")?;
-    browser.run("document.getElementById('ban-who').value = '10.0.0.0/99'")?;
-    browser.run("document.getElementById('ban-do').click()")?;
-    let fault = "document.getElementById('ban-fault').textContent.includes('is not an IP address or range')";
-    await_shown(&browser, "the peer's own sentence", SHOWN, fault)?;
-    ensure!(browser.run("return document.images.length")? == 0, "a reason was taken for HTML");
-    Ok(())
-}
-
-#[test]
 fn a_peer_that_has_ended_leaves_no_figures_that_look_new() -> anyhow::Result<()> {
     let browser = require!(Browser::start(390, 800)?);
     let alice = Solo::prepare("alice")?;
@@ -386,11 +362,15 @@ fn a_peer_that_has_ended_leaves_no_figures_that_look_new() -> anyhow::Result<()>
     browser.until("the peer's name", NOTICED, "document.getElementById('name').textContent === 'alice'")?;
     let wide = browser.run("return document.documentElement.scrollWidth - innerWidth")?;
     ensure!(wide.as_i64().is_some_and(|beyond| beyond <= 0), "wider than a phone by {wide}");
+    let id = submit(&alice, "orders", b"an order")?;
     running.stop()?;
-    browser.until("that it does not answer", NOTICED, "!document.getElementById('stale').hidden")?;
+    await_text(&browser, "stale", "The peer does not answer: the connection failed.")?;
     let is_unknown = ["state", "problems"].map(|id| element_contains(id, "unknown")).join(" && ");
     browser.until("that its health is unknown", NOTICED, &is_unknown)?;
+    browser.run(&format!("location.hash = 'transactions/{id}'"))?;
+    await_text(&browser, "found-fault", "The transaction cannot be read")?;
     let _running = alice.start()?;
+    await_text(&browser, "found-body", "an order")?;
     browser.until("that it answers again", NOTICED, "document.getElementById('stale').hidden")
 }
 

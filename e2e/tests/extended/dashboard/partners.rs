@@ -5,7 +5,7 @@ use sorcha_e2e::browser::Browser;
 use sorcha_e2e::network::{Network, manifest};
 use sorcha_e2e::require;
 
-use super::{NOTICED, element_contains};
+use super::{NOTICED, await_text, click, element_contains};
 
 fn start(site: &str) -> anyhow::Result<Network> {
     let directory = tempfile::tempdir()?;
@@ -52,5 +52,14 @@ fn a_partner_is_in_the_picture_and_its_peers_have_their_full_names() -> anyhow::
         )?;
         ensure!(!browser.text()?.contains("spiffe://us.example"), "{view}: the own peer has a short name");
     }
-    Ok(())
+    click(&browser, "#latest a")?;
+    await_text(&browser, "holders-table", "spiffe://uk.example/ledger/ledger-peers-0holds it")?;
+
+    // The problems of a partner are not this network's, so its missing report leaves the health known.
+    browser.run("location.hash = 'network'")?;
+    await_text(&browser, "problems", "No problems at any peer.")?;
+    browser.run("location.hash = 'peers'")?;
+    click(&browser, "#peers-table td:last-child button")?;
+    click(&browser, "#ban-do")?;
+    await_text(&browser, "bans-said", "Banned spiffe://uk.example/ledger/ledger-peers-0")
 }

@@ -10,7 +10,9 @@ use sorcha_e2e::peer::Solo;
 use sorcha_e2e::plain::ask;
 use sorcha_e2e::{programs, require, wait};
 
-use super::{NOTICED, element_contains, filter, page_contains, park_next, problem, submit_to};
+use super::{
+    NOTICED, await_text, click, element_contains, filter, page_contains, park_next, problem, submit_to,
+};
 
 /// More controls than lie before any that a test uses.
 const TABS_MAX: usize = 30;
@@ -131,5 +133,18 @@ fn open_gives_the_browser_the_token_without_showing_it() -> anyhow::Result<()> {
     browser.until("the peer is shown", NOTICED, "document.body.innerText.includes('alice')")?;
     assert_eq!(browser.run("return document.URL")?, format!("http://{}/dashboard/", peer.admin()));
     assert_eq!(browser.run("return fetch('/v1/transactions').then(answer => answer.status)")?, 200);
-    Ok(())
+
+    // The browser also sends the token when the page searches, reads a body or changes something.
+    let token_file = peer.state().join("admin.token");
+    peer.cli(&["submit", "--text", "order 1001", "--token-file", &token_file.to_string_lossy()])?.ok()?;
+    browser.run("location.hash = 'transactions?text=1001'")?;
+    click(&browser, "#latest a")?;
+    await_text(&browser, "found-body", "order 1001")?;
+    browser.run("location.hash = 'peers'; document.getElementById('ban-open').click()")?;
+    browser.run("document.getElementById('ban-who').value = '192.0.2.7'")?;
+    click(&browser, "#ban-do")?;
+    await_text(&browser, "bans-table", "192.0.2.7")?;
+
+    std::fs::write(token_file, "another-token-of-the-administrator")?;
+    await_text(&browser, "stale", "Reload the page")
 }

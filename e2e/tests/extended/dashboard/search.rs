@@ -5,9 +5,9 @@ use serde_json::json;
 use sorcha_e2e::browser::Browser;
 use sorcha_e2e::client::{run_register_command, submit};
 use sorcha_e2e::peer::Solo;
-use sorcha_e2e::require;
+use sorcha_e2e::{peers, require};
 
-use super::{HOSTILE, NOTICED, element_contains, page_contains};
+use super::{HOSTILE, NOTICED, await_text, click, element_contains, page_contains};
 
 const NEXT: &str = "#transaction-list .pager button:last-child";
 const SHOWN_BODY: &str = "document.querySelector('#found pre')?.textContent";
@@ -16,13 +16,6 @@ const SHOWN_BODY: &str = "document.querySelector('#found pre')?.textContent";
 fn search(browser: &Browser, field: &str, value: &str) -> anyhow::Result<()> {
     let fill = format!("document.getElementById('search-{field}').value = {}", json!(value));
     browser.run(&format!("{fill}; document.querySelector('#search button').click()")).map(drop)
-}
-
-/// Clicks the first element that the CSS selector matches, once there is one.
-fn click(browser: &Browser, selector: &str) -> anyhow::Result<()> {
-    let element = format!("document.querySelector({})", json!(selector));
-    browser.until(selector, NOTICED, &element)?;
-    browser.run(&format!("{element}.click()")).map(drop)
 }
 
 /// Chooses an option of a list in the search form.
@@ -79,7 +72,12 @@ fn an_order_is_found_and_shown_with_its_numbers_unchanged_and_its_cursors() -> a
         browser.run("return document.title")? == format!("Transaction {} · alice: Sorcha peer", &id[..8])
     );
     click(&browser, "#found-back")?;
-    browser.until("the search after a reload", NOTICED, &page_contains("1 found."))
+    browser.until("the search after a reload", NOTICED, &page_contains("1 found."))?;
+
+    browser.run(&format!("location.hash = 'transactions/{id}?text=\"order\":1001'"))?;
+    let marked =
+        "[...document.querySelectorAll('#found [data-format=JSON] mark')].map((mark) => mark.textContent)";
+    browser.until("a match across tokens", NOTICED, &format!("{marked}.join('') === '\"order\":1001'"))
 }
 
 #[test]
@@ -155,7 +153,27 @@ fn a_long_body_opens_at_its_match_and_a_download_has_an_extension() -> anyhow::R
     browser.until("the match in view", NOTICED, &is_in_view)?;
 
     browser.run(&format!("location.hash = 'transactions/{scan}'"))?;
-    browser.until("the file's name", NOTICED, "document.querySelector('[download$=\".pdf\"]')")
+    browser.until("the file's name", NOTICED, "document.querySelector('[download$=\".pdf\"]')")?;
+
+    let svg = b"<svg xmlns='http://www.w3.org/2000/svg'><script>document.title = 'taken'</script></svg>";
+    let picture = submit(&peer, "scans&header=content-type:image/svg%2Bxml", svg)?;
+    browser.run(&format!("location.hash = 'transactions/{picture}'"))?;
+    await_text(&browser, "found-body", "taken")?;
+    let file = peer.path().join(
+        browser.run("return document.querySelector('[download]').download")?.as_str().context("a name")?,
+    );
+    let long = submit(&peer, "reports", format!("{}needle", "lorem ipsum ".repeat(400_000)).as_bytes())?;
+    browser.run(&format!("location.hash = 'transactions/{long}?text=needle'"))?;
+    browser.until(
+        "a match beyond what is shown",
+        NOTICED,
+        "document.querySelector('#found-body code mark')",
+    )?;
+
+    std::fs::write(&file, svg)?;
+    browser.open(&format!("file://{}", file.display()))?;
+    ensure!(browser.run("return document.title")? != "taken", "the script in {} has run", file.display());
+    Ok(())
 }
 
 #[test]
@@ -172,16 +190,49 @@ fn a_phone_shows_the_rarer_fields_on_request_or_when_they_are_filled() -> anyhow
 }
 
 #[test]
-fn an_erased_body_leaves_its_open_page() -> anyhow::Result<()> {
+fn an_erased_body_leaves_its_open_page_and_the_list() -> anyhow::Result<()> {
     const WAGES: &str = "solo.test/wages";
     let browser = require!(Browser::start(390, 800)?);
     let peer = Solo::launch("alice")?;
     run_register_command(&peer, &["create", "wages"])?;
-    let id = submit(&peer, WAGES, b"wage of Bob")?;
-    browser.open(&format!("http://{}/dashboard/#transactions/{}", peer.admin(), &id[..8]))?;
+    let of_carol = submit(&peer, WAGES, b"wage of Carol")?;
+    let of_bob = submit(&peer, WAGES, b"wage of Bob")?;
+    browser.open(&format!("http://{}/dashboard/#transactions?text=wage", peer.admin()))?;
+    click(&browser, "#latest a")?;
     browser.until("the body", NOTICED, &format!("{SHOWN_BODY} === 'wage of Bob'"))?;
-    run_register_command(&peer, &["erase", WAGES, &id, "--reason=request 1"])?;
-    browser.until("the erasure", NOTICED, &format!("{} && !{SHOWN_BODY}", page_contains("erased the body")))
+    run_register_command(&peer, &["erase", WAGES, &of_bob, "--reason=request 1"])?;
+    browser.until(
+        "the erasure",
+        NOTICED,
+        &format!("{} && !{SHOWN_BODY}", page_contains("erased the body")),
+    )?;
+
+    browser.run(
+        "new MutationObserver(() => (window.hasLeaked ||= document.body.innerText.includes('Bob')))
+                     .observe(document.body, {subtree: true, childList: true, attributes: true})",
+    )?;
+    click(&browser, "#found-back")?;
+    browser.until(
+        "the list",
+        NOTICED,
+        &format!("{} && {}", page_contains("Carol"), page_contains("erased")),
+    )?;
+    ensure!(browser.run("return Boolean(window.hasLeaked)")? == false, "the list has shown the erased body");
+    run_register_command(&peer, &["erase", WAGES, &of_carol, "--reason=request 2"])?;
+    browser.until("the erasure in the open list", NOTICED, &format!("!{}", page_contains("Carol")))
+}
+
+#[test]
+fn a_peer_that_holds_only_some_registers_says_so() -> anyhow::Result<()> {
+    let browser = require!(Browser::start(1280, 900)?);
+    let [office, till] = peers::network(["office", "till"])?;
+    till.configure(&(peers::bootstrap([&office]) + "registers: {hold: [prices]}\n"))?;
+    let _running = peers::start_linked([&office, &till])?;
+    let id = submit(&office, "orders", b"order 1001")?;
+    browser.open(&format!("http://{}/dashboard/#transactions/{id}", office.admin()))?;
+    await_text(&browser, "holders-table", "tillholds only some registers")?;
+    browser.open(&format!("http://{}/dashboard/#transactions?text=1001", till.admin()))?;
+    await_text(&browser, "search-warnings", "this peer holds only some open registers (prices)")
 }
 
 #[test]
@@ -209,8 +260,18 @@ fn pages_reach_all_transactions_of_one_batch_and_a_search_can_be_cancelled() -> 
         click(&browser, &format!("{NEXT}[aria-disabled={is_last}]"))?;
     }
     ensure!(browser.run("return seen.size")? == 300);
+    let rows = "return document.querySelector('#latest tbody').textContent";
+    let before = browser.run(rows)?;
+    submit(&peer, "orders", b"a later order")?;
     reload(&browser, "276 to 300 of 300")?;
+    ensure!(browser.run(rows)? == before, "a new transaction has moved the rows");
+    click(&browser, "#transaction-list .pager button")?;
+    browser.until("the previous page", NOTICED, &page_contains("251 to 275 of"))?;
+    click(&browser, NEXT)?;
+    browser.until("the last page", NOTICED, &page_contains("276 to 300 of"))?;
+    ensure!(browser.run(rows)? == before, "the way back leads to other rows");
     choose(&browser, "size", "100")?;
+    browser.until("the longer page", NOTICED, &page_contains("201 to 300 of"))?;
     reload(&browser, "201 to 300 of 300")?;
 
     // The peer cannot answer between two clicks of one script.
@@ -221,7 +282,7 @@ fn pages_reach_all_transactions_of_one_batch_and_a_search_can_be_cancelled() -> 
     )?;
     browser.until("that it is cancelled", NOTICED, &page_contains("Cancelled."))?;
     browser.run("document.getElementById('search-continue').click()")?;
-    browser.until("its end", NOTICED, &page_contains("0 found. Searched 300 transactions."))
+    browser.until("its end", NOTICED, &page_contains("0 found. Searched 301 transactions."))
 }
 
 #[test]

@@ -37,7 +37,7 @@ fn check_lists(network: &Network, dashboard: &str) -> anyhow::Result<bool> {
         let (_, body) = plain::ask(address, path).unwrap_or_default();
         let list: Value = serde_json::from_str(&body).unwrap_or_default();
         ensure!(items(&list["problems"]).is_empty(), "{address}{path} lists {}", list["problems"]);
-        is_working &= list["health"] == "working" && list["unknownPeerCount"] == 0;
+        is_working &= list["health"] == "working" && items(&list["unknownPeers"]).is_empty();
     }
     Ok(is_working)
 }

@@ -34,7 +34,8 @@ impl PeerAnswer {
         report.map_or(Self::Silence, |report| report.problems.clone().map_or(Self::NoList, Self::List))
     }
 
-    fn list(&self) -> Option<&PeerProblems> {
+    /// The list, if the peer has sent one.
+    pub fn list(&self) -> Option<&PeerProblems> {
         if let Self::List(list) = self { Some(list) } else { None }
     }
 }
@@ -69,7 +70,7 @@ impl NetworkProblems {
     }
 
     /// Merges the operator's problems in a status with newer answers of the peers. A silent peer keeps its
-    /// stored problems.
+    /// stored problems, and makes the list incomplete unless a problem is about that peer.
     pub fn refresh(status: &SorchaPeerNetworkStatus, peers: &PeerAnswers, style: &CommandStyle) -> Self {
         let own = Self::list_own_entries(status);
         let own = own.map(|entry| Problem { muted_until_unix_ms: 0, ..stored::from_entry(entry) });
@@ -85,7 +86,12 @@ impl NetworkProblems {
                     .iter()
                     .any(|entry| entry.code == problem.code && entry.subject == problem.subject)
         };
-        Self::combine(own.collect(), peers, style, is_expected)
+        let mut list = Self::combine(own.collect(), peers, style, is_expected);
+        let is_unexplained = |peer: &String| list.problems.iter().all(|problem| problem.subject != *peer);
+        if peers.keys().any(|peer| is_silent(peer) && is_unexplained(peer)) {
+            list.unknown_because.get_or_insert("some peers do not answer");
+        }
+        list
     }
 
     /// The entries of a status that no peer has reported.
@@ -137,14 +143,6 @@ impl NetworkProblems {
             lists().next().is_none().then_some("no peer answers")
         };
         Self { problems, unknown_because }
-    }
-
-    /// Marks the list as incomplete if a peer has not answered, and no problem is about that peer.
-    pub fn note_silent_peers(&mut self, peers: &PeerAnswers) {
-        let mut silent = peers.iter().filter(|(_, answer)| **answer == PeerAnswer::Silence);
-        if silent.any(|(peer, _)| self.problems.iter().all(|problem| problem.subject != *peer)) {
-            self.unknown_because.get_or_insert("some peers do not answer");
-        }
     }
 
     /// `working`, `failing` or `unknown`. An error is a failure even if the list is incomplete.

@@ -2,7 +2,7 @@
 
 import { setTitle } from "./frame.js";
 import { $, count, counted, remaining, say, tileList } from "./page.js";
-import { headline, problemList } from "./problems.js";
+import { headline, muteTable, problemList } from "./problems.js";
 
 /** A degraded peer works: it only lacks a link, usually to a peer that is down. */
 const isOnline = (report) => report.state === "online" || report.state === "degraded";
@@ -24,7 +24,9 @@ function tiles(total, online, reports) {
 }
 
 export function overview() {
-  const [showProblems, showTiles] = [problemList($("problems")), tileList($("summary"))];
+  const showProblems = problemList($("problems"));
+  const showMutes = muteTable();
+  const showTiles = tileList($("summary"));
   return (network) => {
     const { name, namespace, peers } = network;
     const reports = peers.flatMap(({ report }) => report ?? []);
@@ -40,6 +42,7 @@ export function overview() {
     say($("state"), ...headline(network));
     say($("where"), parts.filter(Boolean).join(" · "));
     showProblems(network);
+    showMutes(network);
     showTiles(tiles(peers.length, online, reports));
   };
 }

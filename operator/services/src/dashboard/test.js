@@ -1,52 +1,69 @@
 // Sends a test transaction, and shows how soon each peer has it.
 
-import { $, compareTexts, count, el, say } from "./page.js";
-import { ask, json } from "./source.js";
+import { $, compareTexts, count, el, listed, say, sayResult } from "./page.js";
+import { change, json, sleep } from "./source.js";
 
 /** Peers that do not have it by then are named. */
 const TIMEOUT_MS = 10_000;
+/** The operator answers only when its calls to silent peers have timed out. */
+const REQUEST_TIMEOUT_MS = 20_000;
 const EVERY_MS = 250;
+
+const hasArrived = ({ afterMs }) => typeof afterMs === "number";
+
+/** The result of a test that has ended, and its tone. */
+function describe(peers) {
+  const missing = peers.filter((peer) => !hasArrived(peer)).map(({ name }) => name);
+  const all = count(peers.length);
+  if (missing.length > 0) return [`${count(peers.length - missing.length)} of ${all} peers have it. No confirmation has come from ${listed(missing)}.`, "bad"];
+  const times = peers.map(({ afterMs }) => afterMs).sort((one, other) => one - other);
+  const most = times[Math.ceil(peers.length * 0.9) - 1];
+  return [`90 % of the peers had it after ${most} ms, all ${all} after ${times.at(-1)} ms, by the clocks of their machines.`, "good"];
+}
 
 /** `path`: of the network that is shown. */
 export function test(path) {
-  let [arrived, from] = [new Map(), ""];
-  const said = (text, tone) => say($("test-said"), text, tone);
+  const said = $("test-said");
+  const button = $("test-do");
+  /** The time to each peer by its name. A test ends when its map has been replaced. */
+  let arrived = new Map();
+  let from = "";
 
-  function report(peers, over) {
-    const times = peers.flatMap(({ afterMs }) => (afterMs === undefined || afterMs === null ? [] : [afterMs])).sort((one, other) => one - other);
-    const [all, most] = [peers.length, Math.ceil(peers.length * 0.9)];
-    if (times.length === all) return said(`90 % of the peers had it after ${times[most - 1]} ms, all ${count(all)} after ${times.at(-1)} ms, by the clocks of their machines.`, "good");
-    const missing = peers.filter(({ afterMs }) => afterMs === undefined || afterMs === null).map(({ name }) => name);
-    if (over) return said(`${count(times.length)} of ${count(all)} peers have it. It has not reached ${missing.slice(0, 5).join(", ")}${missing.length > 5 ? " and others" : ""}.`, "bad");
-    said(`${count(times.length)} of ${count(all)} peers have it …`);
+  async function run(times) {
+    const tests = `${path()}/tests`;
+    const { id } = await change("POST", `${tests}?peer=${encodeURIComponent($("test-from").value)}`, REQUEST_TIMEOUT_MS);
+    const until = Date.now() + TIMEOUT_MS;
+    for (;;) {
+      const { peers } = await json(`${tests}/${id}`, REQUEST_TIMEOUT_MS);
+      for (const { name, afterMs } of peers.filter(hasArrived)) times.set(name, afterMs);
+      if (times !== arrived || peers.every(hasArrived) || Date.now() > until) return describe(peers);
+      say(said, `${count(times.size)} of ${count(peers.length)} peers have it…`);
+      await sleep(EVERY_MS);
+    }
   }
 
-  $("test-do").addEventListener("click", async ({ currentTarget: button }) => {
+  function forget() {
+    arrived = new Map();
+    say(said, "");
+    button.ariaDisabled = null;
+  }
+
+  button.addEventListener("click", async () => {
     // A button with `disabled` would lose the keyboard's focus.
     if (button.ariaDisabled) return;
+    forget();
     button.ariaDisabled = "true";
-    try {
-      arrived = new Map();
-      const { id } = await (await ask(`${path()}/tests?peer=${encodeURIComponent($("test-from").value)}`, undefined, "POST")).json();
-      const until = Date.now() + TIMEOUT_MS;
-      for (;;) {
-        const { peers } = await json(`${path()}/tests/${id}`);
-        arrived = new Map(peers.map(({ name, afterMs }) => [name, afterMs]));
-        const whole = peers.every(({ afterMs }) => typeof afterMs === "number");
-        report(peers, Date.now() > until);
-        if (whole || Date.now() > until) break;
-        await new Promise((done) => setTimeout(done, EVERY_MS));
-      }
-    } catch (error) {
-      said(error.message, "bad");
-    } finally {
-      button.ariaDisabled = null;
-    }
+    say(said, "Sending…");
+    const times = arrived;
+    const result = await run(times).catch((error) => [`The test failed: ${error.message}.`, "bad"]);
+    if (times !== arrived) return;
+    sayResult(said, ...result);
+    button.ariaDisabled = null;
   });
 
   return {
-    after: (name) => (typeof arrived.get(name) === "number" ? `${arrived.get(name)} ms` : ""),
-    forget: () => (arrived = new Map()),
+    after: (name) => (arrived.has(name) ? `${arrived.get(name)} ms` : ""),
+    forget,
     show({ peers }) {
       const names = peers.filter(({ report }) => report).map(({ name }) => name).sort(compareTexts);
       if (names.join() === from) return;

@@ -95,7 +95,13 @@ impl Poll {
             |it| json!({ "type": it.type_, "status": it.status, "reason": it.reason, "message": it.message }),
         );
         let of_peers = self.collect_problems();
-        let unknown_peers = of_peers.values().filter(|answer| !matches!(answer, PeerAnswer::List(_))).count();
+        let unknown_peers =
+            of_peers.iter().filter(|(_, answer)| answer.list().is_none()).map(|(peer, _)| peer);
+        let mutes = of_peers.iter().flat_map(|(peer, answer)| {
+            answer.list().into_iter().flat_map(|list| &list.mutes).map(move |mute| {
+                json!({ "code": mute.code, "subject": mute.subject, "untilUnixMs": mute.until_unix_ms, "peer": peer })
+            })
+        });
         let list = NetworkProblems::refresh(&self.members.status, &of_peers, &self.members.commands);
         json!({
             "namespace": network.namespace,
@@ -103,7 +109,8 @@ impl Poll {
             "atUnixMs": Timestamp::now().as_millisecond(),
             "health": list.health(),
             "problems": list.problems.into_iter().map(v1::Problem::from).collect::<Vec<_>>(),
-            "unknownPeerCount": unknown_peers,
+            "mutes": mutes.collect::<Vec<_>>(),
+            "unknownPeers": unknown_peers.collect::<Vec<_>>(),
             "conditions": conditions.collect::<Vec<_>>(),
             "partners": self.members.status.partners,
             "peers": peers.collect::<Vec<_>>(),

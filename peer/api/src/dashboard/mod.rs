@@ -2,8 +2,11 @@
 //!
 //! Its files are part of the program, load nothing from other origins, and read the same APIs as any client.
 
+mod ban_target;
+mod health;
 mod history;
-mod next_steps;
+mod local_mode;
+mod missing_bodies;
 pub mod settings;
 
 use std::net::{Ipv4Addr, SocketAddr};
@@ -12,7 +15,7 @@ use std::sync::Arc;
 use axum::extract::{ConnectInfo, Path, Request};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Redirect, Response};
-use axum::routing::get;
+use axum::routing::{get, post};
 use axum::{Json, Router};
 use http::{HeaderMap, header};
 use sorcha_config::Setting;
@@ -23,6 +26,7 @@ use crate::auth::access::Access;
 use crate::auth::browser_guard::BrowserGuard;
 use crate::auth::token;
 use crate::dashboard::history::History;
+pub use crate::dashboard::local_mode::OperatorProblem;
 use crate::dashboard::settings::SettingJson;
 use crate::error::{ApiError, ErrorKind};
 use crate::listen::{BoundAddress, Caller};
@@ -45,6 +49,9 @@ const FILES: &[File] = &[
     ("form.js", SCRIPT, include_str!("files/form.js")),
     ("hints.js", SCRIPT, include_str!("files/hints.js")),
     ("body.js", SCRIPT, include_str!("files/body.js")),
+    ("parked.js", SCRIPT, include_str!("files/parked.js")),
+    ("whereabouts.js", SCRIPT, include_str!("files/whereabouts.js")),
+    ("json.js", SCRIPT, include_str!("files/json.js")),
     ("cursors.js", SCRIPT, include_str!("files/cursors.js")),
     ("registers.js", SCRIPT, include_str!("files/registers.js")),
     ("events.js", SCRIPT, include_str!("files/events.js")),
@@ -60,14 +67,16 @@ pub fn routes(api: LocalApi, settings: &[Setting]) -> Router {
     let history = History::default();
     let recording = history.clone().record(api.node.clone(), api.metrics.clone());
     tokio::spawn(api.shutdown.clone().run_until_cancelled_owned(recording));
-    let problems_api = api.clone();
     Router::new()
         .route("/dashboard/", get(async || file("")))
         .route("/dashboard/{name}", get(async |Path(name): Path<String>| file(&name)))
         .route("/dashboard/open", get(forget_credentials))
         .route("/dashboard/settings", get(async move || Json(settings.to_vec())))
         .route("/dashboard/history", get(async move || Json(history.samples(Instant::now()))))
-        .route("/dashboard/problems", get(move || next_steps::list_problems(problems_api.clone())))
+        .route("/dashboard/problems", get(health::report_health))
+        .route("/dashboard/ban-target", get(ban_target::resolve))
+        .route("/dashboard/missing-bodies", post(missing_bodies::check))
+        .with_state(api.clone())
         .merge(rest::dashboard_router(api))
         .route_layer(middleware::from_fn(require_administrator))
 }

@@ -70,6 +70,7 @@ async fn describe(
         let state = "this peer".to_owned();
         answer.members.push(v1::MemberInfo { name, state, since_unix_ms, ..v1::MemberInfo::default() });
         answer.members.extend(peers.iter().map(|peer| known_peer(peer, &presence)));
+        add_away(&mut answer.members, &api.away.borrow());
         answer.members.sort_by(|one, other| one.name.cmp(&other.name));
     }
     let by_uri: BTreeMap<&str, &PeerView> = peers.iter().map(|peer| (peer.uri.as_str(), peer)).collect();
@@ -180,6 +181,27 @@ fn known_peer(peer: &PeerView, presence: &PresenceRules) -> v1::MemberInfo {
         state: state.to_owned(),
         since_unix_ms: since.map_or(0, WallTime::as_unix_ms),
         ..v1::MemberInfo::default()
+    }
+}
+
+/// Adds the away peers that the core has forgotten, and gives all the time that their problem `PeerAway` has.
+fn add_away(members: &mut Vec<v1::MemberInfo>, away: &BTreeMap<String, u64>) {
+    for (uri, &since_unix_ms) in away {
+        match members.iter_mut().find(|member| member.uri == *uri) {
+            // It has a new link since the last check.
+            Some(member) if member.state == "connected" && member.since_unix_ms > 0 => {}
+            Some(member) => {
+                "away".clone_into(&mut member.state);
+                member.since_unix_ms = since_unix_ms;
+            }
+            None => members.push(v1::MemberInfo {
+                name: name_of(uri).to_owned(),
+                uri: uri.clone(),
+                state: "away".to_owned(),
+                since_unix_ms,
+                ..v1::MemberInfo::default()
+            }),
+        }
     }
 }
 

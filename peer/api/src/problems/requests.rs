@@ -1,78 +1,37 @@
 //! Lists the problems of the peer or its network, and sets and ends mutes, for the REST and gRPC handlers.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use sorcha_peer_core::presence::name_of;
-use sorcha_peer_core::types::PeerId;
-use sorcha_peer_node::handle::{NodeHandle, ProblemBoard};
+use sorcha_peer_node::handle::ProblemBoard;
 use sorcha_peer_system::clock::wall_now;
 use sorcha_problems::wording::span;
-use sorcha_problems::{Code, Problem, merge, sort};
+use sorcha_problems::{Code, Problem};
 use sorcha_proto::v1;
-use sorcha_registers::trust_domain_of;
 use sorcha_text::excerpt;
 
-use super::tracker::PROBLEMS_MAX;
+use super::network_list::NetworkList;
 use crate::context::RequestContext;
 use crate::error::{ApiError, ErrorKind};
-use crate::mutes::{DURATION_MS_MAX, Mute, SUBJECT_CHARS_MAX, mark_muted};
+use crate::mutes::{DURATION_MS_MAX, Mute, SUBJECT_CHARS_MAX};
 use crate::state::LocalApi;
 use crate::view;
-
-/// Names in `unknown_peers` (`problem.proto`).
-const UNKNOWN_PEERS_MAX: usize = 100;
 
 /// The problems of this peer. With `all`, they are merged with those that the other peers of its trust domain
 /// report.
 pub(crate) async fn list(api: &LocalApi, all: bool) -> Result<v1::Problems, ApiError> {
-    api.node.problems().refresh(ProblemBoard::REQUEST_WAIT).await;
-    let mutes = api.mutes.list_in_force(wall_now().as_unix_ms());
-    let list = match api.node.problems().latest() {
-        Some(own) if all => merge_with_other_peers(api, own.to_vec(), mutes.clone()).await?,
+    let list = match read_own(api).await {
+        Some(own) if all => NetworkList::collect(api, own).await?.to_proto(),
         Some(own) => view::problems::for_administrator(&own),
         None => v1::Problems::default(),
     };
+    let mutes = api.mutes.list_in_force(wall_now().as_unix_ms());
     Ok(v1::Problems { mutes: mutes.into_iter().map(v1::Mute::from).collect(), ..list })
 }
 
-/// Asks the other peers, and adds their problems and mutes to those of this peer.
-async fn merge_with_other_peers(
-    api: &LocalApi,
-    mut problems: Vec<Problem>,
-    mut mutes: Vec<Mute>,
-) -> Result<v1::Problems, ApiError> {
-    let mut unknown = list_other_peers(&api.node).await?;
-    if let Some(reports) = &api.reports {
-        for (uri, report) in &reports.collect().await?.others {
-            if !report.health.is_empty() && unknown.remove(uri) {
-                problems.extend(report.problems.iter().cloned().map(Problem::from));
-                mutes.extend(report.mutes.iter().cloned().map(Mute::from));
-            }
-        }
-    }
-    let mut problems = merge([problems]);
-    mark_muted(&mut problems, &mutes);
-    sort(&mut problems);
-    problems.truncate(PROBLEMS_MAX);
-    Ok(v1::Problems {
-        unknown_peers: unknown.iter().take(UNKNOWN_PEERS_MAX).map(|uri| name_of(uri).to_owned()).collect(),
-        unknown_peer_count: unknown.len() as u32,
-        ..view::problems::for_administrator(&problems)
-    })
-}
-
-/// The URIs of the other peers of this trust domain, except those that the network has shut out.
-async fn list_other_peers(node: &NodeHandle) -> Result<BTreeSet<String>, ApiError> {
-    let mut uris: BTreeSet<String> =
-        node.network().peers().await?.into_iter().map(|known| known.peer.uri).collect();
-    uris.extend(node.network().members().members.iter().map(|member| member.uri.clone()));
-    let excluded = node.registers().settings().tls.current().excluded_peers();
-    let own = &node.identity().uri;
-    uris.retain(|uri| {
-        uri != own && trust_domain_of(uri) == trust_domain_of(own) && !excluded.contains(&PeerId::of_uri(uri))
-    });
-    Ok(uris)
+/// Checks this peer for problems. `None` if they are unknown.
+pub(crate) async fn read_own(api: &LocalApi) -> Option<Vec<Problem>> {
+    api.node.problems().refresh(ProblemBoard::REQUEST_WAIT).await;
+    api.node.problems().latest().map(|own| own.to_vec())
 }
 
 /// Mutes the problems of a code and a subject; with an empty subject, all of the code. Returns the problems

@@ -53,7 +53,9 @@ async fn read(context: &RequestContext, name: Option<String>) -> Result<Vec<v1::
         let filter = context.node.store().cursor_filter(&name);
         let may_count = context.access.may_read_all(filter.as_ref().unwrap_or(&all));
         let (behind, gap) = if may_count { (behind, has_gap) } else { (0, false) };
-        let CursorStatus { is_subscribed: subscribed, generation, consumers } = context.cursors.status(&name);
+        let status = context.cursors.status(&name);
+        let reader = name_reader(&status, server.is_some_and(|server| server != context.node.identity().id));
+        let CursorStatus { is_subscribed: subscribed, generation, consumers, .. } = status;
         let served_by = server.map_or_default(|server| name_keeper(&context.node, &server));
         let name = context.access.visible_cursor(&name)?.to_owned();
         let position = state.position;
@@ -81,9 +83,25 @@ async fn read(context: &RequestContext, name: Option<String>) -> Result<Vec<v1::
             register_patterns: patterns,
             all_registers,
             workers,
+            reader: reader.to_owned(),
         })
     };
     Ok(found.into_iter().filter_map(cursor).collect())
+}
+
+/// Who reads a cursor now, as `Cursor.reader` says it.
+fn name_reader(status: &CursorStatus, is_served_elsewhere: bool) -> &'static str {
+    // A worker is heard while it works, but an anonymous consumer may be silent until its lease ends.
+    let has_anonymous_lease = status.consumers.leases.iter().any(|lease| lease.worker.is_none());
+    if status.has_stream {
+        "stream"
+    } else if status.has_active_consumer || has_anonymous_lease {
+        "workers"
+    } else if is_served_elsewhere {
+        "elsewhere"
+    } else {
+        "none"
+    }
 }
 
 fn describe_lease(lease: &LeaseStatus) -> v1::Lease {

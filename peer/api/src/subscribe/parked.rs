@@ -20,6 +20,15 @@ use crate::subscribe::cursors::{ask_serving_peer, check_exists};
 use crate::transactions::lookup::IdPrefix;
 use crate::view::describe_ids;
 
+/// The attempts in the tombstone of a dropped transaction. That of a processed transaction keeps its number,
+/// which is at least 1, because only a transaction that has failed is parked.
+const DROPPED_ATTEMPTS: u32 = 0;
+
+/// Whether an administrator has dropped the parked transaction of this entry.
+pub(crate) fn is_dropped(entry: &ParkedEntry) -> bool {
+    entry.state == ParkedState::Gone && entry.attempts == DROPPED_ATTEMPTS
+}
+
 /// The cursor with the parked transactions that the caller may read. It can neither list nor change the
 /// others.
 async fn find(context: &RequestContext, cursor: &str) -> Result<(String, Arc<CursorReplica>), ApiError> {
@@ -151,7 +160,17 @@ pub(crate) async fn discard(
     ids: &[IdPrefix],
 ) -> Result<v1::ParkedTransactions, ApiError> {
     let (stored, replica) = find(context, cursor).await?;
-    let gone = |(id, entry)| (id, ParkedEntry { state: ParkedState::Gone, reason: String::new(), ..entry });
+    let gone = |(id, entry)| {
+        (
+            id,
+            ParkedEntry {
+                state: ParkedState::Gone,
+                attempts: DROPPED_ATTEMPTS,
+                reason: String::new(),
+                ..entry
+            },
+        )
+    };
     let selected = select(&replica, cursor, ids)?;
     let dropped: Vec<TxId> = selected.iter().map(|(id, _)| *id).collect();
     context.cursors.ask(&stored, Request::SetParked(selected.into_iter().map(gone).collect())).await?;

@@ -7,6 +7,7 @@ use sorcha_proto::v1;
 use crate::context::RequestContext;
 use crate::error::ApiError;
 use crate::store_reads::read_store;
+use crate::subscribe::parked::is_dropped;
 
 /// The caller's cursors that select the transaction, by name.
 pub(super) async fn list(
@@ -27,11 +28,14 @@ pub(super) async fn list(
                 earlier.state.has(stored.position)
                     && earlier.selection.matches(&header.origin, &header.register)
             });
-            let state = match replica.parked.get(&stored.envelope.id()).map(|entry| entry.state) {
+            let entry = replica.parked.get(&stored.envelope.id());
+            let is_passed = acknowledged.has(stored.position) || is_passed_earlier;
+            let state = match entry.map(|entry| entry.state) {
                 Some(ParkedState::Parked) => "parked",
                 Some(ParkedState::Retrying) => "retrying",
                 _ if !filter.matches(&header.origin, &header.register) => continue,
-                _ if acknowledged.has(stored.position) || is_passed_earlier => "passed",
+                _ if is_passed && entry.is_some_and(is_dropped) => "dropped",
+                _ if is_passed => "passed",
                 _ => "waiting",
             };
             cursors.push(v1::CursorProgress { name: name.to_owned(), state: state.to_owned() });

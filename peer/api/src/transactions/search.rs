@@ -12,6 +12,7 @@ use sorcha_content::text_matcher::{BODY_PART_BYTES, TextMatcher};
 use sorcha_peer_core::event::StoreFault;
 use sorcha_peer_core::headers::Headers;
 use sorcha_peer_cursors::RegisterRule as _;
+use sorcha_peer_node::registers::summarize_names;
 use sorcha_peer_store::{Direction, Run, ScannedTransaction, Store};
 use sorcha_proto::{EARLY_ARRIVAL_MS, v1};
 use sorcha_text::excerpt;
@@ -119,7 +120,17 @@ fn list_warnings(
     let not_held = registers
         .find_not_held()
         .map(|name| format!("this peer does not hold register '{}': search at another peer", excerpt(name)));
-    of_names.chain(of_patterns).chain(not_held).collect()
+    let is_by_name = !request.registers.is_empty() && request.register_patterns.is_empty();
+    let partial = (!is_by_name && context.node.registers().is_partial()).then(|| describe_hold(context));
+    of_names.chain(of_patterns).chain(not_held).chain(partial).collect()
+}
+
+/// Says that a peer with `registers.hold` lacks the other open registers.
+fn describe_hold(context: &RequestContext) -> String {
+    let hold = &context.node.registers().settings().configured.hold;
+    let names = summarize_names(hold.iter().map(String::as_str)).filter(|_| context.access.is_full());
+    let names = names.map_or_default(|names| format!(" ({names})"));
+    format!("this peer holds only some open registers{names}: search for the others at another peer")
 }
 
 /// One step of a search. Its methods block the thread.

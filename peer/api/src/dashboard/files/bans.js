@@ -1,14 +1,22 @@
 // Lists, adds and lifts bans.
 
 import { peerName } from "./names.js";
-import { $, moment, onSubmit, say } from "./page.js";
-import { ask, json } from "./source.js";
+import { $, moment, onSubmit, say, sayResult } from "./page.js";
+import { change, json } from "./source.js";
 import { Rows } from "./table.js";
 
 const bans = (query) => `/v1/bans?${new URLSearchParams(query)}`;
 
+/** Takes the focus, because the button that was pressed disappears. */
+function announce(result, tone) {
+  sayResult($("bans-said"), result, tone);
+  $("bans-said").focus();
+}
+
 export function banned() {
   const dialog = $("ban");
+  /** The unknown target about which the dialog has warned. */
+  let doubted = "";
   const columns = [
     { name: "Target", long: true, cell: (ban) => peerName(ban.who) },
     { name: "By", cell: (ban) => (ban.by === "person" ? "an administrator" : ban.by) },
@@ -22,31 +30,35 @@ export function banned() {
   function show(answer) {
     rows.show(answer.bans.map((ban) => ({ ...ban, key: `${ban.by} ${ban.who}` })));
   }
-  async function change(query, method, fault) {
-    say(fault, "");
+  async function lift({ who }) {
     try {
-      show(await (await ask(bans(query), undefined, method)).json());
-      return true;
+      show(await change("DELETE", bans({ who })));
+      announce(`Lifted the ban of ${peerName(who)}.`);
     } catch (error) {
-      say(fault, error.message);
-      return false;
+      announce(`Lifting the ban of ${peerName(who)} failed: ${error.message}`, "bad");
     }
   }
-  function lift(ban) {
-    change({ who: ban.who }, "DELETE", $("bans-fault"));
+  function warn(message, target = "") {
+    doubted = target;
+    say($("ban-fault"), message);
+    say($("ban-do"), doubted ? "Ban anyway" : "Ban");
   }
   function open(who) {
+    $("ban-form").reset();
     $("ban-who").value = who;
-    $("ban-reason").value = "";
-    say($("ban-fault"), "");
+    warn("");
     dialog.showModal();
     $(who ? "ban-reason" : "ban-who").focus();
   }
+  async function ban() {
+    const { who, isDoubtful } = await json(`/dashboard/ban-target?${new URLSearchParams({ who: $("ban-who").value })}`);
+    if (isDoubtful && who !== doubted) return warn(`No peer ${who} is known here. If that is mistyped, the ban has no effect.`, who);
+    show(await change("POST", bans({ who, reason: $("ban-reason").value, duration: $("ban-for").value })));
+    dialog.close();
+    announce(`Banned ${peerName(who)} at this peer.`);
+  }
   $("ban-open").addEventListener("click", () => open(""));
   $("ban-cancel").addEventListener("click", () => dialog.close());
-  onSubmit($("ban-form"), async () => {
-    const query = { who: $("ban-who").value.trim(), reason: $("ban-reason").value, duration: $("ban-for").value };
-    if (await change(query, "POST", $("ban-fault"))) dialog.close();
-  });
+  onSubmit($("ban-form"), () => ban().catch((error) => warn(error.message)));
   return { open, show, read: () => json("/v1/bans") };
 }

@@ -1,8 +1,9 @@
 // Shows the body of a transaction as formatted JSON, as text or in hexadecimal.
 // @ts-check
 
-import { button, bytes, copyButton, count, el, marked, plain, say } from "./page.js";
-import { ask } from "./source.js";
+import { countTokens, formatJson, isJson } from "./json.js";
+import { append, button, bytes, copyButton, count, el, marked, say } from "./page.js";
+import { ask, explainFailure, json } from "./source.js";
 
 /** @import {Transaction} from "./search.js" */
 
@@ -12,15 +13,11 @@ const FIRST_BYTES_MAX = 256 * 1024;
 const SHOWN_BYTES_MAX = 4 * 1024 * 1024;
 /** For that many bytes on a slow line. */
 const READ_TIMEOUT_MS = 120_000;
-/** Deeper JSON is not indented further, so that a body of brackets does not grow without limit. */
-const INDENT_LEVELS_MAX = 20;
 /** JSON with more tokens opens as text, because formatting it takes seconds on a slow machine. */
 const TOKENS_AT_ONCE_MAX = 20_000;
 const HEX_BYTES_PER_LINE = 16;
-/** A string, an empty object or array, a punctuation mark, or a number or word. */
-const JSON_TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|\{\s*\}|\[\s*\]|[{}[\],:]|[^\s{}[\],:"]+/g;
-/** Content types that are also the extension of a download. None of them runs as a program when it is opened. */
-const FILE_TYPE = /[/+](pdf|json|xml|csv|png|jpeg|gif|webp|zip)\s*(?:;|$)/i;
+/** Content types that are also the extension of a download. XML is missing, because a browser runs the scripts of SVG and XHTML in it. */
+const FILE_TYPE = /[/+](pdf|json|csv|png|jpeg|gif|webp|zip)\s*(?:;|$)/i;
 
 /** @type {(path: string, wantedBytes: number) => Promise<Uint8Array>} */
 async function readBeginning(path, wantedBytes) {
@@ -28,7 +25,7 @@ async function readBeginning(path, wantedBytes) {
   const content = new Uint8Array(wantedBytes);
   let length = 0;
   while (length < content.length) {
-    const { value } = await reader.read();
+    const { value } = await reader.read().catch(explainFailure);
     if (!value) break;
     const part = value.subarray(0, content.length - length);
     content.set(part, length);
@@ -52,51 +49,6 @@ function decode(content, isCut) {
   }
 }
 
-/**
- * Appends the parts one by one, because there may be more than one call takes as arguments.
- * @type {(parent: HTMLElement, parts: (string | HTMLElement)[]) => HTMLElement}
- */
-function append(parent, parts) {
-  for (const part of parts) parent.append(typeof part === "string" ? plain(part) : part);
-  return parent;
-}
-
-/** @param {string} text */
-function isJson(text) {
-  try {
-    return typeof JSON.parse(text) === "object";
-  } catch {
-    return false;
-  }
-}
-
-/**
- * Indents valid JSON token by token. Parsing it would round large numbers, sort numeric keys and drop repeated ones.
- * @type {(text: string, words: string[]) => (string | HTMLElement)[]}
- */
-function formatJson(text, words) {
-  const tokens = text.match(JSON_TOKEN) ?? [];
-  let depth = 0;
-  const newLine = () => `\n${"  ".repeat(Math.min(depth, INDENT_LEVELS_MAX))}`;
-  /** @type {(kind: string, token: string) => HTMLElement} */
-  const paint = (kind, token) => append(el("span", { class: kind }), marked(token, words));
-  return tokens.map((token, at) => {
-    if (token === "{" || token === "[") {
-      depth++;
-      return token + newLine();
-    }
-    if (token === "}" || token === "]") {
-      depth--;
-      return newLine() + token;
-    }
-    if (token === ",") return token + newLine();
-    if (token === ":") return ": ";
-    if (!token.startsWith('"')) return paint("literal", token.replace(/\s/g, ""));
-    // Shows `\u00fc` as `ü`.
-    return paint(tokens[at + 1] === ":" ? "key" : "string", JSON.stringify(JSON.parse(token)));
-  });
-}
-
 /** @param {Uint8Array} content */
 function formatHex(content) {
   const lines = [];
@@ -118,24 +70,39 @@ function fileExtension({ headers }, content, format) {
 }
 
 /**
+ * A paragraph with the place at which the peer finds `words` that lie beyond the shown part of a body.
+ * @type {(transaction: Transaction, words: string[]) => Promise<HTMLElement | string>}
+ */
+async function describeLaterMatch({ id, position }, words) {
+  const query = new URLSearchParams(words.map((word) => ["text", word]));
+  const step = await json(`/v1/search?${query}&start=${position}&limit=1`, READ_TIMEOUT_MS, { method: "POST" }).catch(() => undefined);
+  const match = step?.matches[0];
+  if (match?.transaction.id !== id) return "";
+  return el("p", {}, `The match comes after ${bytes(match.excerptOffset)}: `, el("code", {}, "…", ...marked(match.excerpt, words), match.more ? "…" : ""));
+}
+
+/**
  * Reads a body, and shows it in `parent` with the `words` highlighted.
  * @type {(parent: HTMLElement, transaction: Transaction, words: string[], bytesMax?: number) => Promise<void>}
  */
 export async function showBody(parent, transaction, words, bytesMax = FIRST_BYTES_MAX) {
-  /** @param {string} message */
-  const showNote = (message) => parent.replaceChildren(el("p", { class: "none" }, message));
+  /** @param {(string | Node)[]} parts */
+  const showNote = (...parts) => parent.replaceChildren(el("p", { class: "none" }, ...parts));
   if (transaction.bodyBytes === 0) return showNote("The body is empty.");
   showNote("Reading the body…");
   const path = `/v1/transactions/${transaction.id}/body`;
   const content = await readBeginning(path, Math.min(transaction.bodyBytes, bytesMax)).catch((/** @type {Error} */ error) => error);
-  if (content instanceof Error) return showNote(`The body cannot be read: ${content.message}`);
+  const retry = () => showBody(parent, transaction, words, bytesMax);
+  if (content instanceof Error) return showNote(`The body cannot be read: ${content.message}. `, button("Try again", retry));
   const { id, bodyBytes, headers = {} } = transaction;
   const isCut = content.length < bodyBytes;
   const text = decode(content, isCut);
   const hasMore = isCut && bytesMax < SHOWN_BYTES_MAX;
   const showMore = () => showBody(parent, transaction, words, SHOWN_BYTES_MAX);
   const searched = [text, ...Object.values(headers)].join("\n").toLowerCase();
-  if (hasMore && text !== undefined && words.some((word) => !searched.includes(word.toLowerCase()))) return showMore();
+  const unseen = isCut ? words.filter((word) => !searched.includes(word.toLowerCase())) : [];
+  if (hasMore && text !== undefined && unseen.length > 0) return showMore();
+  const laterMatch = unseen.length > 0 ? await describeLaterMatch(transaction, unseen) : "";
 
   /** @type {Map<string, () => (string | HTMLElement)[]>} */
   const formats = new Map();
@@ -145,7 +112,8 @@ export async function showBody(parent, transaction, words, bytesMax = FIRST_BYTE
 
   const box = el("pre", { tabindex: 0 });
   const choices = [...formats.keys()].map((name) => button(name, () => choose(name)));
-  const marks = box.getElementsByTagName("mark");
+  /** @type {HTMLElement[]} The beginning of each match. */
+  let marks = [];
   let visited = 0;
   const goToMatch = button("Go to the match", () => marks[visited++ % marks.length].scrollIntoView({ block: "center" }));
   /** @param {string} name */
@@ -154,12 +122,13 @@ export async function showBody(parent, transaction, words, bytesMax = FIRST_BYTE
     box.dataset.format = name;
     box.replaceChildren();
     append(box, formats.get(name)?.() ?? []);
+    marks = [...box.querySelectorAll("mark")].filter((mark) => !mark.classList.contains("continued"));
     visited = 0;
     goToMatch.hidden = marks.length === 0;
     say(goToMatch, marks.length > 1 ? `Next of ${count(marks.length)} matches` : "Go to the match");
     box.scrollTop = marks.length > 0 ? marks[0].offsetTop - box.clientHeight / 4 : 0;
   }
-  const isSlow = formats.has("JSON") && (text?.match(JSON_TOKEN)?.length ?? 0) > TOKENS_AT_ONCE_MAX;
+  const isSlow = formats.has("JSON") && countTokens(text ?? "") > TOKENS_AT_ONCE_MAX;
   const tools = el(
     "p",
     { class: "tools" },
@@ -170,6 +139,6 @@ export async function showBody(parent, transaction, words, bytesMax = FIRST_BYTE
     isCut ? el("span", {}, `The first ${bytes(content.length)} of ${bytes(bodyBytes)} are shown.`) : undefined,
     hasMore ? button(bodyBytes > SHOWN_BYTES_MAX ? `Show ${bytes(SHOWN_BYTES_MAX)}` : "Show all", showMore) : undefined,
   );
-  parent.replaceChildren(tools, box);
+  parent.replaceChildren(tools, laterMatch, box);
   choose(isSlow ? "Text" : choices[0].textContent);
 }

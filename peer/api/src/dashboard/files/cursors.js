@@ -1,19 +1,12 @@
-// The cursors of subscribers, how far each is behind, and the transactions that they have parked.
+// The cursors of subscribers, how far each is behind, and their workers.
 
 import { registerName } from "./names.js";
-import { $, count, listed, say, when } from "./page.js";
-import { ask, json } from "./source.js";
+import { $, count, listed, span } from "./page.js";
 import { Rows } from "./table.js";
 
-/** Cursors whose parked transactions are shown, and rows of each. */
-const CURSORS_SHOWN = 10;
-const PARKED_SHOWN = 100;
-
-const parkedPath = (cursor) => `/v1/cursors/${encodeURIComponent(cursor)}/parked`;
-
-function subscriber(cursor) {
-  if (cursor.subscribed) return ["connected", "good"];
-  return [cursor.servedBy ? `last served by ${cursor.servedBy}` : "not connected", "quiet"];
+function subscriber({ reader, servedBy }) {
+  if (reader === "elsewhere") return [`last served by ${servedBy}`, "quiet"];
+  return reader === "none" ? ["not connected", "quiet"] : ["connected", "good"];
 }
 
 /** `*` in a pattern stands for any text. */
@@ -52,46 +45,23 @@ const COLUMNS = [
   { name: "Subscriber", dot: true, cell: subscriber },
 ];
 
+const WORKER_COLUMNS = [
+  { name: "Worker", long: true, cell: (worker) => worker.name },
+  { name: "Cursor", long: true, cell: (worker) => worker.cursor },
+  { name: "Slots", number: true, cell: (worker) => count(worker.slots) },
+  { name: "In progress", number: true, cell: (worker) => count(worker.events) },
+  { name: "Processed", number: true, cell: (worker) => count(worker.processed) },
+  { name: "Heard", cell: (worker) => (worker.silentMs < 1_000 ? "now" : `${span(worker.silentMs)} ago`) },
+  { name: "Problem", long: true, optional: true, cell: (worker) => [worker.problem, "bad"] },
+];
+
 export function cursors() {
   const rows = new Rows($("cursors-table"), COLUMNS, "No subscriber has a cursor.");
-  return (all) => rows.show(all.map((cursor) => ({ ...cursor, key: cursor.name })));
-}
-
-/** `subscribers` returns the cursors as they were last read. */
-export function parked(subscribers) {
-  const rows = new Rows($("parked-table"), [
-    { name: "Cursor", long: true, cell: (entry) => entry.cursor },
-    { name: "Transaction", link: (entry) => entry.held && `#transactions/${entry.id}`, cell: (entry) => entry.id.slice(0, 8) },
-    { name: "Register", long: true, cell: (entry) => (entry.held ? registerName(entry.register) : ["not held here", "bad"]) },
-    { name: "Attempts", number: true, cell: (entry) => String(entry.attempts) },
-    { name: "Since", cell: (entry) => when(entry.sinceUnixMs) },
-    { name: "Reason", long: true, cell: (entry) => (entry.retrying ? "being retried" : entry.reason) },
-    { name: "", press: (entry) => change(entry, "retry"), cell: (entry) => (entry.held && !entry.retrying ? "Retry" : "") },
-    { name: "", press: drop, cell: () => "Drop" },
-  ]);
-
-  async function read() {
-    const names = subscribers().filter((cursor) => cursor.parked > 0).map((cursor) => cursor.name);
-    const entries = async (cursor) => (await json(parkedPath(cursor))).parked.slice(0, PARKED_SHOWN).map((entry) => ({ ...entry, cursor }));
-    return (await Promise.all(names.slice(0, CURSORS_SHOWN).map(entries))).flat();
-  }
-  function show(entries) {
-    rows.show(entries.map((entry) => ({ ...entry, key: `${entry.cursor} ${entry.id}` })));
-    $("parked").hidden = entries.length === 0;
-    const withParked = subscribers().filter((cursor) => cursor.parked > 0);
-    $("parked-more").hidden = withParked.length <= CURSORS_SHOWN && withParked.every((cursor) => cursor.parked <= PARKED_SHOWN);
-  }
-  async function change(entry, action) {
-    say($("parked-fault"), "");
-    try {
-      await ask(`${parkedPath(entry.cursor)}/${action}?id=${entry.id}`, undefined, "POST");
-      show(await read());
-    } catch (error) {
-      say($("parked-fault"), error.message);
-    }
-  }
-  function drop(entry) {
-    if (confirm(`Cursor ${entry.cursor} will never deliver transaction ${entry.id.slice(0, 8)}. Drop it?`)) change(entry, "drop");
-  }
-  return { read, show };
+  const workerRows = new Rows($("workers-table"), WORKER_COLUMNS);
+  return (all) => {
+    rows.show(all.map((cursor) => ({ ...cursor, key: cursor.name })));
+    const workers = all.flatMap(({ name, workers = [] }) => workers.map((worker, at) => ({ ...worker, cursor: name, key: `${name} ${at}` })));
+    workerRows.show(workers);
+    $("workers").hidden = workers.length === 0;
+  };
 }

@@ -3,7 +3,7 @@
 import { actions } from "./actions.js";
 import { banned } from "./bans.js";
 import { charts } from "./charts.js";
-import { cursors, parked } from "./cursors.js";
+import { cursors } from "./cursors.js";
 import { events } from "./events.js";
 import { followTabs, watchFreshness } from "./frame.js";
 import { grid } from "./grid.js";
@@ -11,6 +11,7 @@ import { problemsWithMutes } from "./mutes.js";
 import { setKnownPeers, setOwnNetwork } from "./names.js";
 import { network } from "./network.js";
 import { $ } from "./page.js";
+import { parked } from "./parked.js";
 import { linkDetails, peers } from "./peers.js";
 import { openRegisters, privateRegisters } from "./registers.js";
 import { settings } from "./settings.js";
@@ -35,7 +36,7 @@ let namesReadAt = 0;
 let problemsReadAt = 0;
 
 const list = transactions();
-const details = transaction();
+const details = transaction(() => subscribers);
 const bans = banned();
 const [showStatus, showNetwork, showCursors] = [status(), network(), cursors()];
 const [showPeers, showLinkDetails, showGrid] = [peers(bans.open), linkDetails(), grid()];
@@ -52,20 +53,29 @@ async function openTransactions(rest, isReturning) {
 }
 
 followTabs({
-  aliases: { overview: "details", grid: "details" },
+  aliases: { overview: "network", grid: "details" },
   opened(name, rest) {
     const isReturning = view === "transaction";
     view = name === "transactions" && rest.startsWith("/") ? "transaction" : name;
     $("transaction-list").hidden = view !== "transactions";
     $("transaction").hidden = view !== "transaction";
-    list.cancel();
+    list.close();
     if (name === "transactions") openTransactions(rest, isReturning);
   },
 });
 
-/** Polls for a part of the page while one of `views` is open. Waits for the status, which tells own peers from those of partners. */
-function poll(views, everyMs, { read, show, failed }) {
-  watch(read, everyMs, { wanted: () => ownStatus && views.includes(view), got: show, failed });
+/**
+ * Polls for a part of the page while one of `views` is open. Waits for the status, which tells own peers from those of partners. Unless
+ * the part shows its failures itself, the top of the page does.
+ */
+function poll(views, everyMs, { read, show = () => {}, failed }) {
+  const wanted = () => ownStatus && views.includes(view);
+  const part = freshness.part(wanted);
+  function got(answer) {
+    show(answer);
+    part.answered();
+  }
+  watch(read, everyMs, { wanted, got, failed: failed ?? part.failed });
 }
 
 watch(() => json("/v1/status"), 1_000, {
@@ -78,18 +88,13 @@ watch(() => json("/v1/status"), 1_000, {
     freshness.answered();
   },
 });
-watch(() => json("/v1/peers"), 1_500, {
-  wanted: () => ownStatus && (view === "peers" || view === "details" || Date.now() - namesReadAt > NAMES_MS),
-  got(answer) {
-    namesReadAt = Date.now();
-    setKnownPeers(answer.peers);
-    if (view === "peers") showPeers(answer, ownStatus);
-    if (view === "details") {
-      showGrid(answer, ownStatus);
-      showLinkDetails(answer);
-    }
-  },
-});
+async function readPeers() {
+  const answer = await json("/v1/peers");
+  namesReadAt = Date.now();
+  setKnownPeers(answer.peers);
+  return answer;
+}
+watch(readPeers, 1_500, { wanted: () => ownStatus && Date.now() - namesReadAt > NAMES_MS });
 // Every view shows the number of problems.
 const problems = problemsWithMutes();
 watch(problems.read, 1_000, {
@@ -100,12 +105,12 @@ watch(problems.read, 1_000, {
     problems.show(report);
   },
 });
-watch(list.refresh, 1_000, { wanted: () => ownStatus && view === "transactions" && list.isLive() });
-watch(details.refresh, 2_000, { wanted: () => view === "transaction" });
 
+poll(["transactions"], 1_000, { read: list.refresh });
+poll(["transaction"], 2_000, { read: details.refresh });
 poll(["network"], 500, { read: () => json("/v1/members"), show: (answer) => showNetwork(answer, ownStatus, subscribers) });
 poll(["network"], 5_000, charts());
-poll(["network", "registers"], 1_500, {
+poll(["network", "registers", "transaction"], 1_500, {
   read: () => json("/v1/cursors"),
   show(answer) {
     subscribers = answer.cursors;
@@ -115,7 +120,15 @@ poll(["network", "registers"], 1_500, {
 poll(["registers"], 1_500, parked(() => subscribers));
 poll(["registers"], 3_000, openRegisters(() => subscribers));
 poll(["registers"], 3_000, privateRegisters(() => subscribers));
+poll(["peers"], 1_500, { read: readPeers, show: (answer) => showPeers(answer, ownStatus) });
 poll(["peers"], 1_500, bans);
+poll(["details"], 1_500, {
+  read: readPeers,
+  show(answer) {
+    showGrid(answer, ownStatus);
+    showLinkDetails(answer);
+  },
+});
 poll(["log"], 3_000, actions());
 poll(["events"], 1_000, events());
 poll(["configuration"], 30_000, { read: () => json("/dashboard/settings"), show: settings() });

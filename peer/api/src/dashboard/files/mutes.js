@@ -1,35 +1,56 @@
 // The problems of the whole network, with buttons that mute and unmute them at this peer.
 // @ts-check
 
-import { $, count, onSubmit, say } from "./page.js";
-import { headline, isMuted, problemList } from "./problems.js";
-import { ask, json } from "./source.js";
+import { $, count, onSubmit, say, sayResult } from "./page.js";
+import { headline, isMuted, muteTable, problemList } from "./problems.js";
+import { change, json } from "./source.js";
 
 /** @import {Problem, ProblemReport} from "./problems.js" */
-/** @typedef {ProblemReport & {mutes: {code: string, subject: string}[]}} ReportWithMutes */
+/** @typedef {{code: string, subject: string}} Target */
+
+/** @param {Target} target */
+const describe = ({ code, subject }) => (subject ? `${code} of ${subject}` : code);
+
+/** @type {(method: string, query: Record<string, string>) => Promise<unknown>} */
+const changeMute = (method, query) => change(method, `/v1/problems/mutes?${new URLSearchParams(query)}`);
+
+/**
+ * Takes the focus, because the button that was pressed may disappear.
+ * @type {(result: string, tone?: string) => void}
+ */
+function announce(result, tone) {
+  sayResult($("mutes-said"), result, tone);
+  $("mutes-said").focus();
+}
 
 export function problemsWithMutes() {
-  /** @type {ReportWithMutes} */
-  let latest = { health: "", problems: [], mutes: [] };
+  /** @type {ProblemReport} */
+  let latest = { health: "", problems: [] };
   /**
    * The problem that the dialog is about.
    * @type {Problem}
    */
   let chosen;
   const dialog = /** @type {HTMLDialogElement} */ ($("mute"));
+  const form = /** @type {HTMLFormElement} */ ($("mute-form"));
   const duration = /** @type {HTMLSelectElement} */ ($("mute-for"));
-  const showList = problemList($("problems"), { label, press });
+  // In a cluster, the peer does not know the findings of the operator.
+  const showList = problemList($("problems"), { label, press }, "No problems at any peer.");
+  const showMutes = muteTable(unmute);
   const read = () => json("/dashboard/problems");
+  /** Shows a change at once. After a failure, the next poll shows it. */
+  const refresh = () => read().then(show, () => {});
   /**
-   * A mute without a subject applies to all problems of its code.
+   * Only the peer that has a mute can end it. A mute without a subject applies to all problems of its code.
    * @param {Problem} problem
    */
-  const findMute = ({ code, subject }) => latest.mutes.find((mute) => mute.code === code && [subject, ""].includes(mute.subject));
+  const findOwnMute = ({ code, subject }) => latest.mutes?.find((mute) => mute.isOwn && mute.code === code && [subject, ""].includes(mute.subject));
 
-  /** @param {ReportWithMutes} report */
+  /** @param {ProblemReport} report */
   function show(report) {
     latest = report;
     showList(report);
+    showMutes(report);
     const active = report.problems.filter((problem) => !isMuted(problem)).length;
     const [, tone] = headline(report);
     say($("problems-count"), count(active), tone);
@@ -37,35 +58,39 @@ export function problemsWithMutes() {
   }
   /** @param {Problem} problem */
   function label(problem) {
+    if (problem.mustMuteElsewhere) return "";
     if (!isMuted(problem)) return "Mute…";
-    // Only the peer that has a mute can end it.
-    return findMute(problem) ? "Unmute" : "";
+    return findOwnMute(problem) ? "Unmute" : "";
   }
   /** @param {Problem} problem */
   function press(problem) {
     if (isMuted(problem)) {
-      const { code, subject } = findMute(problem) ?? problem;
-      change("DELETE", { code, subject }, $("unmute-fault"));
+      unmute(findOwnMute(problem) ?? problem);
       return;
     }
     chosen = problem;
+    form.reset();
     say($("mute-message"), problem.message);
     say($("mute-fault"), "");
     dialog.showModal();
   }
-  /** @type {(method: string, query: Record<string, string>, fault: HTMLElement) => Promise<void>} */
-  async function change(method, query, fault) {
-    say(fault, "");
-    try {
-      await ask(`/v1/problems/mutes?${new URLSearchParams(query)}`, undefined, method);
-      dialog.close();
-      show(await read());
-    } catch (error) {
-      say(fault, /** @type {Error} */ (error).message);
-    }
+  async function mute() {
+    await changeMute("POST", { code: chosen.code, subject: chosen.subject, duration: duration.value });
+    dialog.close();
+    announce(`Muted ${describe(chosen)}.`);
+    refresh();
   }
-  onSubmit($("mute-form"), () => change("POST", { code: chosen.code, subject: chosen.subject, duration: duration.value }, $("mute-fault")));
+  /** @param {Target} target */
+  async function unmute({ code, subject }) {
+    const name = describe({ code, subject });
+    await changeMute("DELETE", { code, subject }).then(
+      () => announce(`Ended the mute of ${name} at this peer.`),
+      (error) => announce(`Ending the mute of ${name} failed: ${error.message}`, "bad"),
+    );
+    refresh();
+  }
+  onSubmit(form, () => mute().catch((error) => say($("mute-fault"), error.message)));
   $("mute-cancel").addEventListener("click", () => dialog.close());
 
-  return { read, show, failed: () => show({ ...latest, health: "", unknownPeerCount: 0 }) };
+  return { read, show, failed: () => show({ ...latest, health: "", unknownPeers: [] }) };
 }

@@ -54,7 +54,7 @@ function summary({ members }, status, cursors) {
     ["Transactions", count(status.transactions), behind > 0 ? `${counted(behind, "member")} behind` : unknown || "no member is behind"],
     // Other peers do not tell this one about their private transactions.
     ["Waiting for a second copy", count(outbox), unknown || "not counting private transactions at other members"],
-    ["Subscribers", count(cursors.length), slowest.behind > 0 ? `${slowest.name} is ${count(slowest.behind)} behind` : "none is behind"],
+    ["Cursors", count(cursors.length), slowest.behind > 0 ? `${slowest.name} is ${count(slowest.behind)} behind` : "none is behind"],
   ];
 }
 

@@ -1,9 +1,9 @@
 // The links of this peer: a table and a picture, and their internals for the details view.
 
 import { isOwn, peerName, trustDomain } from "./names.js";
-import { $, bytesPerSecond, compareTexts, count, rtt, say, span } from "./page.js";
+import { $, bytesPerSecond, compareTexts, count, rtt, say, sayResult, span } from "./page.js";
 import { linkPicture } from "./picture.js";
-import { ask } from "./source.js";
+import { change } from "./source.js";
 import { sortable } from "./table.js";
 
 /** The timeout of the peer itself is 5 s. */
@@ -67,11 +67,11 @@ async function ping(peer) {
   const said = $("ping-said");
   say(said, `Pinging ${peer.name}…`);
   try {
-    const answer = await (await ask(`/v1/ping?${new URLSearchParams({ who: peer.uri })}`, PING_MS, "POST")).json();
-    if (answer.rttUs) say(said, `${peer.name} answered after ${rtt(answer.rttUs)}.`);
-    else say(said, `${peer.name} does not answer: ${answer.reason}`, "warn");
+    const answer = await change("POST", `/v1/ping?${new URLSearchParams({ who: peer.uri })}`, PING_MS);
+    if (answer.rttUs) sayResult(said, `${peer.name} answered after ${rtt(answer.rttUs)}.`);
+    else sayResult(said, `${peer.name} does not answer: ${answer.reason}`, "warn");
   } catch (error) {
-    say(said, `${peer.name} could not be pinged: ${error.message}`, "bad");
+    sayResult(said, `${peer.name} could not be pinged: ${error.message}`, "bad");
   }
 }
 

@@ -1,7 +1,7 @@
 // Runs a search of the peer's transactions. The peer scans for a moment at each request, and says where to continue.
 // @ts-check
 
-import { request, sleep } from "./source.js";
+import { explainFailure, json, request, sleep } from "./source.js";
 
 /**
  * @typedef {object} Transaction
@@ -19,12 +19,14 @@ import { request, sleep } from "./source.js";
  * @property {Record<string, string>} [headers]
  */
 
-/** @typedef {{key: string, transaction: Transaction, excerpt: string, excerptOffset: number, more: boolean}} Match */
+/** @typedef {{key: string, transaction: Transaction, excerpt: string, excerptOffset: number, more: boolean, missing?: string}} Match */
 
 /** The most matches that the peer returns for one request. */
 const STEP_MATCHES_MAX = 1_000;
 /** A step may wait for the steps of other searches, and for a slow disk. */
 const STEP_TIMEOUT_MS = 30_000;
+/** The rows of the longest page. */
+const CHECKED_MAX = 250;
 const BUSY_STATUS = 429;
 const BUSY_PAUSE_MS = 500;
 
@@ -67,11 +69,18 @@ export class Search {
   /** From 0 to 1. */
   progress = 0;
   isComplete = false;
-  #start = 0;
+  /** When the peer has last answered. */
+  answeredAt = 0;
+  #next;
   #query;
 
-  /** @param {URLSearchParams} form The fields of the search form, by name. */
-  constructor(form) {
+  /**
+   * @param {URLSearchParams} form The fields of the search form, by name.
+   * @param {number} start The position in the peer's log at which the search begins; 0: at its end or beginning.
+   */
+  constructor(form, start = 0) {
+    this.start = start;
+    this.#next = start;
     this.words = splitWords(form.get("text") ?? "");
     this.#query = new URLSearchParams(this.words.map((word) => ["text", word]));
     for (const name of splitList(form.get("registers") ?? "")) this.#query.append(name.includes("*") ? "registerPattern" : "register", name);
@@ -92,17 +101,27 @@ export class Search {
    */
   async advance(wanted, cancelled, stepped) {
     while (!this.isComplete && this.matches.length < wanted) {
-      const path = `/v1/search?${this.#query}&start=${this.#start}&limit=${Math.min(wanted - this.matches.length, STEP_MATCHES_MAX)}`;
+      const path = `/v1/search?${this.#query}&start=${this.#next}&limit=${Math.min(wanted - this.matches.length, STEP_MATCHES_MAX)}`;
       const step = await readStep(path, cancelled);
       cancelled.throwIfAborted();
       for (const match of step.matches) this.matches.push({ ...match, key: match.transaction.id });
       this.warnings.push(...step.warnings);
       this.searched += step.searched;
       this.progress = 1 - step.remaining / Math.max(step.total, 1);
-      this.#start = step.next;
+      this.answeredAt = Date.now();
+      this.#next = step.next;
       this.isComplete = step.next === 0;
       stepped();
     }
+  }
+
+  /** Forgets the excerpts of the bodies that have been erased or removed since they were found. */
+  async dropMissingBodies() {
+    const matches = this.matches.slice(0, CHECKED_MAX).filter((match) => !match.missing);
+    if (matches.length === 0) return;
+    const body = JSON.stringify(matches.map((match) => match.key));
+    const states = await json("/dashboard/missing-bodies", undefined, { method: "POST", headers: { "content-type": "application/json" }, body });
+    matches.forEach((match, at) => states[at] && Object.assign(match, { excerpt: "", missing: states[at] }));
   }
 }
 
@@ -111,7 +130,7 @@ async function readStep(path, cancelled) {
   for (;;) {
     try {
       const signal = AbortSignal.any([cancelled, AbortSignal.timeout(STEP_TIMEOUT_MS)]);
-      return await (await request(path, { method: "POST", signal })).json();
+      return await (await request(path, { method: "POST", signal })).json().catch(explainFailure);
     } catch (error) {
       if (/** @type {{status?: number}} */ (error).status !== BUSY_STATUS) throw error;
       await sleep(BUSY_PAUSE_MS);

@@ -47,7 +47,7 @@ export function status() {
     setTitle({ server: `${status.name}: Sorcha peer` });
     say($("name"), status.name);
     say($("state"), ...headline(status));
-    say($("where"), [state(status), `network ${status.network}`, status.site].filter(Boolean).join(" · "));
+    say($("where"), [state(status), `network ${status.network}`, status.site].filter(Boolean).join(" · "), state(status) === "online" ? "" : "warn");
     showFacts(facts(status));
   };
 }

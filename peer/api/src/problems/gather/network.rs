@@ -54,6 +54,8 @@ impl NetworkSampler {
             facts.away = count_lacking(api, facts.away).await?;
             self.update_last_ips(&survey.peers, &facts.away);
             facts.silent_sites = list_silent_sites(&self.last_ips, &facts.away);
+            api.away
+                .send_replace(facts.away.iter().map(|peer| (peer.uri.clone(), peer.since_unix_ms)).collect());
             self.sampled_at = Some(Instant::now());
             self.facts = facts;
         }
@@ -277,7 +279,20 @@ impl<'a> Survey<'a> {
                 AwayPeer { uri, since_unix_ms, is_partial, lacks: 0 }
             })
         };
-        self.list_expected_absent().into_iter().take(AWAY_MAX).map(describe).collect()
+        let mut absent = self.list_expected_absent();
+        let closing = before.iter().filter(|earlier| self.is_link_closing(&earlier.uri));
+        absent.extend(closing.map(|earlier| (earlier.uri.clone(), earlier.since_unix_ms)));
+        absent.into_iter().take(AWAY_MAX).map(describe).collect()
+    }
+
+    /// While the core closes the first link to a peer, it shows that peer like one that it has yet to dial.
+    fn is_link_closing(&self, uri: &str) -> bool {
+        let is_closing = |peer: &PeerView| {
+            peer.link.is_none() && peer.last_seen.is_none() && peer.is_dialable() && !peer.is_banned
+        };
+        self.rules.is_full_mesh
+            && self.node.network().members().members.is_empty()
+            && self.peers.iter().any(|peer| peer.uri == uri && is_closing(peer))
     }
 
     /// The URIs of the peers that are gone without having left the network, each with the time since when.

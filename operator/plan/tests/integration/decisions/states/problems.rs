@@ -215,14 +215,18 @@ fn a_peer_that_the_reader_cannot_reach_does_not_look_healthy() {
     ]);
     let style = CommandStyle::Cluster { namespace: "here".into(), network: "net".into() };
     let stored = three_peers().reporting(1, parked(3)).status();
-    let mut list = NetworkProblems::refresh(&stored, &peers, &style);
+    let list = NetworkProblems::refresh(&stored, &peers, &style);
     assert_eq!(list.problems, NetworkProblems::from_status(&stored).problems);
-    list.note_silent_peers(&peers);
     assert_eq!(list.health(), "unknown");
 
-    let mut explained = NetworkProblems { problems: vec![away("net-peers-1")], unknown_because: None };
-    explained.note_silent_peers(&peers);
-    assert_eq!(explained.health(), "working");
+    let mut explained = stored;
+    NetworkProblems { problems: vec![away("net-peers-1")], unknown_because: None }.store(
+        &mut explained,
+        &[],
+        NOW_MS,
+    );
+    explained.problems[0].reported_by = "operator".to_owned();
+    assert_eq!(NetworkProblems::refresh(&explained, &peers, &style).health(), "working");
 }
 
 #[test]
