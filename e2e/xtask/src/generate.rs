@@ -26,7 +26,7 @@ type MakeText = fn(&str) -> Result<String>;
 
 /// Each generated file, the commands whose output it is made from, and the function that converts this
 /// output.
-const FROM_PROGRAMS: [(&str, &[&str], MakeText); 13] = [
+const FROM_PROGRAMS: [(&str, &[&str], MakeText); 14] = [
     ("crds/generated/sorchapeernetworks.sorcha.org.yaml", &["sorcha-operator crd network"], AS_PRINTED),
     ("crds/generated/sorchaapplications.sorcha.org.yaml", &["sorcha-operator crd application"], AS_PRINTED),
     ("charts/sorcha-operator/templates/crds.yaml", &["sorcha-operator crd network"], template::definition),
@@ -43,6 +43,7 @@ const FROM_PROGRAMS: [(&str, &[&str], MakeText); 13] = [
     ),
     ("docs/reference/configuration.md", &["sorcha-peer config reference"], AS_PRINTED),
     ("docs/reference/cli.md", &["sorcha-peer reference"], AS_PRINTED),
+    ("docs/reference/routes.md", &["sorcha-peer routes"], AS_PRINTED),
     ("docs/reference/bridge.md", &["sorcha-bridge config reference"], AS_PRINTED),
     ("docs/reference/bridge-cli.md", &["sorcha-bridge reference"], AS_PRINTED),
     ("docs/reference/operator-cli.md", &["sorcha-operator reference"], AS_PRINTED),

@@ -54,5 +54,6 @@ mod tests;
 
 pub use self::mutes::is_mute_shared;
 pub use self::problems::monitor_problems;
+pub use self::rest::reference_markdown::routes_markdown;
 pub use self::server::{serve_admin, serve_local};
 pub use self::state::LocalApi;

@@ -20,6 +20,7 @@ mod extractors;
 pub(crate) mod openapi;
 mod parameters;
 mod query;
+pub(crate) mod reference_markdown;
 mod reference_page;
 pub(crate) mod route;
 pub(crate) mod routes;

@@ -60,7 +60,7 @@ pub(crate) struct Route {
     pub(super) docs: RouteDocs,
 }
 
-/// What only the OpenAPI document and the reference page need of a route.
+/// What only the OpenAPI document and the reference pages need of a route.
 #[derive(Debug, Default)]
 pub(super) struct RouteDocs {
     /// One line.

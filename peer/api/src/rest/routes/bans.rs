@@ -33,7 +33,7 @@ pub(super) fn routes() -> Vec<Route> {
         Route::post("/v1/bans", "ban", Permission::Admin, ban)
             .on_dashboard()
             .summary("Ban a peer or an IP network")
-            .description("Closes its links and refuses new ones. Transactions that the banned peer publishes still arrive through other peers. Bans outlast restarts.")
+            .description("Closes its links and refuses new ones. Transactions that the banned peer publishes still arrive through other peers. Bans outlast restarts. If the peer cannot save the ban, it returns status 503, but applies the ban and saves it later.")
             .schema::<v1::Bans>()
             .parameters(&[BAN_TARGET, REASON, DURATION])
             .errors(&[429])

@@ -97,10 +97,12 @@ pub(super) fn routes() -> Vec<Route> {
         Route::get("/v1/cursors", "listCursors", Permission::Application, list_cursors)
             .on_dashboard()
             .summary("List the named cursors")
+            .description("`registers`, `registerPatterns` and `allRegisters` say what each cursor reads. A cursor lacks these fields if its registers are unknown, or if the response already has 1 MiB of register names.")
             .schema::<v1::Cursors>()
             .example("curl http://HOST/v1/cursors"),
         Route::get("/v1/cursors/{name}", "getCursor", Permission::Application, get_cursor)
             .summary("Get a cursor")
+            .description("At the peer that serves it, `leases` and `workers` say who is working on it.")
             .schema::<v1::Cursor>()
             .parameters(&[NAME])
             .errors(&[404])

@@ -25,7 +25,7 @@ pub(super) fn routes() -> Vec<Route> {
     vec![
         Route::post("/v1/leave", "leave", Permission::Admin, leave_network)
             .summary("Leave the network permanently")
-            .description("Other peers forget this one, and its process ends. The state directory stays.")
+            .description("Other peers forget this one, and its process ends. The state directory stays, so make sure that your service manager does not restart the peer.")
             .parameters(&[FORCE_LEAVE])
             .responds(202, "")
             .example("curl --request POST http://HOST/v1/leave"),

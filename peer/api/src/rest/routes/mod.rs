@@ -1,7 +1,7 @@
 //! All routes of the REST API, one file for each resource.
 //!
 //! To add a route, write its handler in the file of its resource and declare it in that file's `routes`. The
-//! router, the OpenAPI document and the reference page are made from these declarations.
+//! router, the OpenAPI document and the reference pages are made from these declarations.
 
 mod bans;
 mod cursors;

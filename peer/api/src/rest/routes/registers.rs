@@ -93,7 +93,7 @@ pub(super) fn routes() -> Vec<Route> {
             .example(r#"curl --json '{"peers": ["rome"]}' http://HOST/v1/registers/example.org/orders/remove"#),
         Route::post("/v1/registers/{domain}/{name}/retention", "setRegisterRetention", Permission::Admin, set_retention)
             .summary("Set how long members keep the transactions of a private register")
-            .description("The body is JSON: {age, confirmed}. `age` is a time such as `30d`, or `none`. This peer must be an owner.")
+            .description("The body is JSON: {age, confirmed}. `age` is a time such as `30d`, or `none`. To shorten it to less than an hour, or to a time that is not whole minutes, set `confirmed`. This peer must be an owner.")
             .json_body::<RetentionBody>()
             .schema::<v1::RegisterInfo>()
             .parameters(REGISTER_NAME)
@@ -124,7 +124,7 @@ pub(super) fn routes() -> Vec<Route> {
             .example("curl --request POST http://HOST/v1/registers/example.org/orders/rejoin"),
         Route::post("/v1/registers/{domain}/{name}/erase", "erase", Permission::Admin, erase)
             .summary("Erase the bodies of transactions of a private register at all its members")
-            .description("The body is JSON: {ids, reason, force}. Headers stay. This peer must be an owner. Transactions that were erased before are left out; if all were, the response has no id.")
+            .description("The body is JSON: {ids, reason, force}, with complete ids. Headers stay. This peer must be an owner. Transactions that were erased before are left out; if all were, the response has no id.")
             .json_body::<EraseBody>()
             .schema::<v1::ErasureInfo>()
             .parameters(REGISTER_NAME)

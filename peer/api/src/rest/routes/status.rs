@@ -30,6 +30,7 @@ pub(super) fn routes() -> Vec<Route> {
         Route::get("/v1/status", "getStatus", Permission::Public, get_status)
             .on_dashboard()
             .summary("Get the status of the peer")
+            .description("`health` is `working`, `failing`, or empty if it is unknown. A caller without administrative rights sees only the codes and severities of `problems`.")
             .schema::<v1::Status>()
             .example("curl http://HOST/v1/status"),
         Route::post("/v1/store/accept-loss", "acceptLoss", Permission::Admin, accept_loss)
