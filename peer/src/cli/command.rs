@@ -24,7 +24,7 @@ use sorcha_consume::ConsumeArgs;
 
 use super::config_file::FILE_DEFAULT;
 use super::membership::{self, STATE_DEFAULT};
-use super::options::GlobalOptions;
+use super::options::{GlobalOptions, HidePeerOptions as _};
 use super::target::Target;
 use super::{application, bans, bundle, cert, dashboard, dev, enrol, help, nat, preflight, status};
 
@@ -35,8 +35,8 @@ use super::{application, bans, bundle, cert, dashboard, dev, enrol, help, nat, p
     about = "Run a peer of a Sorcha network, and manage or use a running peer",
     max_term_width = 100,
     grouped_help = &help::HELP,
-    after_help = help::EXIT_CODES,
-    after_long_help = [help::PEER_SELECTION, help::EXIT_CODES].join("\n\n")
+    hide_peer_options_in = help::COMMANDS_WITHOUT_PEER,
+    after_help = help::EXIT_CODES
 )]
 pub(super) struct Cli {
     #[command(flatten)]
@@ -175,6 +175,9 @@ pub(super) enum Command {
     /// Print the reference of all commands as Markdown
     #[command(hide = true)]
     Reference,
+    /// Print the reference of all REST routes as Markdown
+    #[command(hide = true)]
+    Routes,
     /// Write manual pages to a directory
     #[command(hide = true)]
     Manual {
@@ -346,6 +349,7 @@ impl Command {
             | Self::Cert(_)
             | Self::Application(_)
             | Self::Reference
+            | Self::Routes
             | Self::Manual { .. }
             | Self::Completions { .. } => Target::Arguments,
         }

@@ -5,18 +5,32 @@ use sorcha_cli::help::Help;
 pub(super) const HELP: Help = Help {
     program: "sorcha-peer",
     groups: &[
-        ("Setup commands", &["init", "invite", "join", "run", "dev"]),
-        ("Status commands", &["status", "dashboard", "members", "events", "wait"]),
         (
-            "Transaction commands",
-            &["submit", "tail", "consume", "get", "search", "export", "register", "cursors"],
+            "Common commands",
+            &[
+                "init",
+                "invite",
+                "join",
+                "dev",
+                "status",
+                "dashboard",
+                "submit",
+                "tail",
+                "consume",
+                "search",
+                "register",
+                "backup",
+            ],
         ),
+        ("Further transaction commands", &["get", "export", "cursors", "wait"]),
         (
             "Administration commands",
             &[
-                "backup",
-                "application",
+                "members",
+                "events",
+                "run",
                 "config",
+                "application",
                 "remove",
                 "readmit",
                 "promote",
@@ -123,33 +137,28 @@ pub(super) const HELP: Help = Help {
 pub(super) const EXIT_CODES: &str =
     "Exit codes: 0 ok, 1 failed, 2 usage or bad input, 3 unreachable, 4 refused, 5 timed out.";
 
-/// The rules of `target.rs`.
-pub(super) const PEER_SELECTION: &str = "\
-Which peer a command acts on:
-  # The peer at 127.0.0.1:7451
-  sorcha-peer status
-  # A peer on another machine
-  sorcha-peer --api 10.0.0.2:7451 --token-file token status
-  # A peer in local mode
-  sorcha-peer --peer 2 status
-  # The files of a second peer on this machine
-  sudo sorcha-peer remove laptop --config /srv/two/peer.yaml
-
-The following commands do not call the selected peer. If --api or --peer selects another peer than the one that they act on, they do \
-nothing and exit with code 2.
-  invite, remove, readmit, promote, connect, audit
-      Act on the peer of --config. For another peer, run them on its machine.
-  store check|stats|repair|import, preflight, config check, cert show
-      Act on this machine's peer, unless you give a path. `preflight` and `cert show` also obey --peer.
-  dashboard, bundle
-      Act on the peer of --peer, or on the admin port 127.0.0.1:7452. For another peer, give --admin.
-  ban, unban, bans and bundle with --all
-      Act on the peers in local mode. For another peer, leave out --all.
-
-If only SORCHA_API selects another peer, the command warns and continues. The commands of the first group stop even then, unless --config \
-names another file than /etc/sorcha/peer.yaml.
-
-An option that has no effect gets a warning on standard error, such as --api with `init`, or `--output json` with `remove`.";
+/// The commands that act only on what their own arguments name.
+pub(super) const COMMANDS_WITHOUT_PEER: &[&[&str]] = &[
+    &["init"],
+    &["join"],
+    &["recover"],
+    &["run"],
+    &["dev"],
+    &["nat"],
+    &["metrics"],
+    &["application"],
+    &["completions"],
+    &["config", "reference"],
+    &["cert", "create-ca"],
+    &["cert", "issue"],
+    &["cert", "network"],
+    &["backup", "key"],
+    &["backup", "verify"],
+    &["backup", "accept-loss"],
+    &["backup", "drill"],
+    &["backup", "roots"],
+    &["backup", "extract-erased"],
+];
 
 pub(super) const CONSUME: &str = "\
 A command gets the variables SORCHA_ID, SORCHA_REGISTER, SORCHA_ORIGIN, SORCHA_PUBLISHED, SORCHA_SEQUENCE, SORCHA_LATE and \

@@ -17,6 +17,7 @@ mod dev;
 mod drill_peer;
 mod enrol;
 mod help;
+mod hints;
 mod local_network;
 mod membership;
 mod nat;
@@ -60,8 +61,12 @@ pub fn main() -> ExitCode {
 }
 
 /// Parses and runs one command line, and returns the exit code.
-fn run(args: impl IntoIterator<Item = impl Into<OsString> + Clone>, console: &mut Console<'_>) -> u8 {
-    console.execute(args, dispatch)
+fn run(args: impl IntoIterator<Item = impl Into<OsString>>, console: &mut Console<'_>) -> u8 {
+    let args: Vec<OsString> = args.into_iter().map(Into::into).collect();
+    match hints::find_hint(&args) {
+        Some(hint) => console.end(Err(Failure::Usage(hint))),
+        None => console.execute(args, dispatch),
+    }
 }
 
 fn dispatch(cli: Cli, console: &mut Console<'_>) -> Result<(), Failure> {
@@ -146,6 +151,7 @@ fn dispatch(cli: Cli, console: &mut Console<'_>) -> Result<(), Failure> {
         Command::Application(command) => application::application(&command, console),
         Command::Enrol(args) => block_on(enrol::enrol(&args, console)),
         Command::Reference => console.print(&sorcha_cli::reference::markdown("sorcha-peer", &Cli::command())),
+        Command::Routes => console.print(&sorcha_peer_api::routes_markdown()),
         Command::Manual { directory } => Ok(sorcha_cli::manual::write_pages(Cli::command(), &directory)?),
         Command::Completions { shell } => {
             console.print(&completions::script(shell, Cli::command(), "sorcha-peer"))

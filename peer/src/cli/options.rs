@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::Args;
+use clap::{Arg, Args, Command};
 use sorcha_cli::escape::shell_word;
 use sorcha_cli::text::duration;
 use sorcha_cli::{Failure, Format};
@@ -53,6 +53,32 @@ pub(super) struct GlobalOptions {
     /// environment.
     #[arg(skip)]
     typed: Vec<(&'static str, String)>,
+}
+
+/// Lets the parser leave the options that select a peer out of the help of some commands. These commands
+/// still accept the options with a warning, because scripts pass the same options to every command.
+pub(super) trait HidePeerOptions {
+    /// Each path has the names of a command, such as `["backup", "key"]`.
+    #[must_use]
+    fn hide_peer_options_in(self, paths: &[&[&str]]) -> Self;
+}
+
+impl HidePeerOptions for Command {
+    fn hide_peer_options_in(self, paths: &[&[&str]]) -> Self {
+        let options = self.get_arguments().filter(|arg| arg.get_help_heading() == Some(PEER_OPTIONS));
+        let hidden: Vec<Arg> = options.map(|arg| arg.clone().hide(true)).collect();
+        paths.iter().fold(self, |program, path| add_options(program, path, &hidden))
+    }
+}
+
+/// clap passes a global option down only to the commands that have no option of that name.
+fn add_options(command: Command, path: &[&str], options: &[Arg]) -> Command {
+    let Some((name, rest)) = path.split_first() else { return command.args(options) };
+    command.mut_subcommands(
+        |child| {
+            if child.get_name() == *name { add_options(child, rest, options) } else { child }
+        },
+    )
 }
 
 impl GlobalOptions {

@@ -363,7 +363,7 @@ fn the_command_line_is_consistent() {
 async fn every_command_has_a_group_and_every_example_parses() {
     let command = <super::Cli as clap::CommandFactory>::command();
     assert_eq!(super::help::HELP.find_mistakes(&command), Vec::<String>::new());
-    offline(&["--help"], 0, "Setup commands:\n  init ").await;
+    offline(&["--help"], 0, "Common commands:\n  init ").await;
     offline(&["status", "mute", "--help"], 0, "  sorcha-peer status mute PeerAway").await;
 }
 

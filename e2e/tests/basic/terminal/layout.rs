@@ -41,13 +41,52 @@ fn every_help_screen_fits_and_keeps_its_words_and_examples() -> anyhow::Result<(
 }
 
 #[test]
-fn the_help_explains_the_selection_of_a_peer_and_the_list_of_registers() -> anyhow::Result<()> {
-    for (command, fact) in [
-        ("", "If only SORCHA_API"),
-        ("join", "a second peer"),
-        ("status", "adds --config"),
-        ("register list", "LOOKS LIKE"),
+fn the_first_screen_of_the_help_has_the_dozen_common_commands() -> anyhow::Result<()> {
+    let help = programs::peer(&["--help"])?.ok()?.text();
+    let screen = help.lines().take(24).collect::<Vec<_>>().join("\n");
+    let common = "init invite join dev status dashboard submit tail consume search register backup";
+    ensure!(list_subcommands(&screen).take(12).eq(common.split(' ')), "{screen}");
+    Ok(())
+}
+
+#[test]
+fn a_command_of_another_program_gets_a_hint() -> anyhow::Result<()> {
+    for (line, hint) in [
+        ("publish orders hello", "`sorcha-peer submit`"),
+        ("--peer 2 send --text hello", "`sorcha-peer submit`"),
+        ("subscribe --help", "`sorcha-peer tail`"),
+        ("version", "`sorcha-peer --version`"),
+        ("outbox send", "unrecognized subcommand 'send'"),
     ] {
+        let output = programs::peer(&line.split(' ').collect::<Vec<_>>())?;
+        ensure!(output.code == Some(2) && output.err.contains(hint), "{line}: {}", output.err);
+    }
+    programs::peer(&["--peer", "send", "backup", "key"])?.ok().map(drop)
+}
+
+#[test]
+fn only_the_help_of_a_command_that_calls_a_peer_offers_to_select_one() -> anyhow::Result<()> {
+    for (command, calls_peer) in [
+        ("init", false),
+        ("application add", false),
+        ("backup verify", false),
+        ("backup write", true),
+        ("tail", true),
+    ] {
+        let words: Vec<&str> = command.split(' ').chain(["--help"]).collect();
+        let help = programs::peer(&words)?.ok()?.text();
+        ensure!(help.contains("--endpoints") == calls_peer, "{help}");
+    }
+    let output = programs::peer(&["backup", "key", "--endpoints", "absent"])?.ok()?;
+    ensure!(output.err.contains("--endpoints has no effect"), "{}", output.err);
+    Ok(())
+}
+
+#[test]
+fn the_help_explains_a_second_peer_and_the_list_of_registers() -> anyhow::Result<()> {
+    for (command, fact) in
+        [("join", "a second peer"), ("status", "adds --config"), ("register list", "LOOKS LIKE")]
+    {
         let help = unwrap_lines(&show(&format!("sorcha-peer {command} --help"))?);
         ensure!(help.contains(fact) && help.contains("Examples:"), "{help}");
     }

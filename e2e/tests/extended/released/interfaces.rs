@@ -16,9 +16,21 @@ fn every_released_command_and_flag_is_still_there() -> anyhow::Result<()> {
         let before = offered(&released.directory.join(name))?;
         let now = offered(&directory().join(name))?;
         assert!(before.len() > least, "{name}: only {} commands and flags were read", before.len());
-        assert_eq!(missing(&before, &now), Vec::<String>::new(), "{name} lacks these");
+        let mut lacking = missing(&before, &now);
+        lacking.retain(|offer| !accepts_hidden_option(&directory().join(name), offer));
+        assert_eq!(lacking, Vec::<String>::new(), "{name} lacks these");
     }
     Ok(())
+}
+
+/// Whether the offer is an option that selects a peer, and the command still accepts it. The help leaves such
+/// an option out where it has no effect.
+fn accepts_hidden_option(program: &Path, offer: &str) -> bool {
+    let words: Vec<&str> = offer.split(' ').collect();
+    let [command @ .., flag, _] = words.as_slice() else { return false };
+    ["--peer", "--endpoints", "--api", "--token-file", "--timeout"].contains(flag)
+        && run(command_of(program).args(command).args([flag, "1s", "--help"]))
+            .is_ok_and(|output| output.code == Some(0))
 }
 
 /// Everything that `--help` offers, of a program and all its commands: `submit --ack <>`, `submit -o=json`.
