@@ -65,10 +65,13 @@ fn follow(page: &Page) -> anyhow::Result<String> {
 }
 
 #[test]
-fn the_readme_sends_transactions_from_the_first_peer_to_the_last() -> anyhow::Result<()> {
-    require!(needs::program("curl"));
-    let output = follow(&Page::read("README.md")?)?;
-    ensure!(output.contains("hello\n") && output.contains("hello again\n"), "{output}");
+fn the_readme_delivers_what_a_peer_accepted_while_the_others_were_stopped() -> anyhow::Result<()> {
+    for program in ["curl", "jq", "python3"] {
+        require!(needs::program(program));
+    }
+    let page = Page::read("README.md")?;
+    ensure!(page.final_output.contains("hello again\n"), "{}", page.final_output);
+    assert_eq!(follow(&page)?, page.final_output);
     Ok(())
 }
 

@@ -33,6 +33,13 @@ impl Page {
         Self::parse(&std::fs::read_to_string(clone(path))?).with_context(|| path.to_owned())
     }
 
+    /// Reads only the section with this level-two heading.
+    pub(super) fn read_section(path: &str, heading: &str) -> anyhow::Result<Self> {
+        let text = std::fs::read_to_string(clone(path))?;
+        let section = text.split("\n## ").find(|section| section.starts_with(heading));
+        Self::parse(section.with_context(|| format!("{path} has no section {heading}"))?)
+    }
+
     fn parse(text: &str) -> anyhow::Result<Self> {
         let mut page = Self::default();
         let mut heading = "";
