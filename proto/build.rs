@@ -156,6 +156,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut builder = tonic_prost_build::configure()
         .bytes(".")
         .btree_map("headers")
+        .boxed(".sorcha.peer.v1.Delivery.envelope")
         .codec_path("crate::codec::FrugalCodec")
         .client_mod_attribute("sorcha.peer.v1", "#[cfg(feature = \"grpc\")]")
         .server_mod_attribute("sorcha.peer.v1", "#[cfg(feature = \"grpc\")]");

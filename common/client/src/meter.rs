@@ -4,11 +4,11 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use sorcha_cli::progress::AFTER;
 
 /// A progress line on standard error that appears after a second, and is removed when this is dropped.
-pub(crate) struct Meter(ProgressBar);
+pub struct Meter(ProgressBar);
 
 impl Meter {
     /// `unit` follows the count, as in "lines checked". With a `total`, the line has a bar and the time left.
-    pub(crate) fn start(is_shown: bool, unit: &'static str, total: Option<u64>) -> Self {
+    pub fn start(is_shown: bool, unit: &'static str, total: Option<u64>) -> Self {
         let template = match total {
             Some(_) => "{bar:20} {human_pos}/{human_len} {msg}, {eta} left",
             None => "{spinner} {human_pos} {msg} ({elapsed})",
@@ -18,15 +18,16 @@ impl Meter {
         Self(ProgressBar::with_draw_target(total, target).with_style(style).with_message(unit))
     }
 
-    pub(crate) fn set(&self, count: u64) {
+    /// Shows how many are done.
+    pub fn set(&self, count: u64) {
         if self.0.elapsed() > AFTER {
             self.0.set_position(count);
         }
     }
 
     /// Removes the line while `print` writes a message.
-    pub(crate) fn suspend(&self, print: impl FnOnce()) {
-        self.0.suspend(print);
+    pub fn suspend<T>(&self, print: impl FnOnce() -> T) -> T {
+        self.0.suspend(print)
     }
 }
 

@@ -27,6 +27,11 @@ pub struct TermArgs {
 }
 
 impl TermArgs {
+    /// Whether no term is given, so that every transaction matches.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.texts.is_empty() && self.headers.is_empty()
+    }
+
     /// Fails if a shell has replaced a pattern by the names of several files, of which all but the first
     /// would count as texts.
     pub(crate) fn refuse_expanded_pattern(&self, patterns: &[String]) -> Result<(), Failure> {
@@ -40,7 +45,7 @@ impl TermArgs {
 
     /// Fails if the peer would refuse a search for these terms.
     pub(crate) async fn check_at_peer(&self, client: &Client) -> Result<(), Failure> {
-        if self.texts.is_empty() && self.headers.is_empty() {
+        if self.is_empty() {
             return Ok(());
         }
         // This step begins behind the last transaction, so it scans nothing.
@@ -64,15 +69,23 @@ impl TermArgs {
 pub(crate) struct TermFilter {
     headers: Vec<String>,
     texts: TextMatcher,
+    has_terms: bool,
 }
 
 impl TermFilter {
     pub(crate) fn new(terms: &TermArgs) -> Self {
-        Self { headers: terms.headers.clone(), texts: TextMatcher::new(&terms.texts) }
+        Self {
+            headers: terms.headers.clone(),
+            texts: TextMatcher::new(&terms.texts),
+            has_terms: !terms.is_empty(),
+        }
     }
 
-    /// The transaction must have its whole body.
+    /// The transaction must have its whole body, unless it is erased. No term matches an erased one.
     pub(crate) fn matches(&mut self, transaction: &Transaction) -> bool {
+        if transaction.erased {
+            return !self.has_terms;
+        }
         let pairs = || transaction.headers.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         self.headers.iter().all(|wanted| has_header(pairs(), wanted))
             && self.texts.finds_all(pairs().map(|(_, value)| value), &transaction.body)

@@ -34,7 +34,7 @@ struct WrittenLine<'a> {
 }
 
 /// Is encoded while it is written, so that a large body is not in memory twice.
-struct Base64Body<'a>(&'a [u8]);
+pub(crate) struct Base64Body<'a>(pub(crate) &'a [u8]);
 
 impl Serialize for Base64Body<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
@@ -63,10 +63,18 @@ impl Formatter for AsciiFormatter {
 
 /// Writes a transaction with its whole body, and the end of the line.
 pub fn write_line(to: &mut impl Write, transaction: &Transaction) -> io::Result<()> {
-    let is_binary = |byte: u8| byte.is_ascii_control() && !byte.is_ascii_whitespace();
-    let text = std::str::from_utf8(&transaction.body).ok().filter(|text| !text.bytes().any(is_binary));
+    let text = as_text(&transaction.body);
     let body = text.is_none().then_some(Base64Body(&transaction.body));
-    let line = WrittenLine { transaction, text, body };
+    write_ascii_json(to, &WrittenLine { transaction, text, body })
+}
+
+/// The body, if it belongs into the field `text`.
+pub(crate) fn as_text(body: &[u8]) -> Option<&str> {
+    let is_binary = |byte: u8| byte.is_ascii_control() && !byte.is_ascii_whitespace();
+    std::str::from_utf8(body).ok().filter(|text| !text.bytes().any(is_binary))
+}
+
+pub(crate) fn write_ascii_json(to: &mut impl Write, line: &impl Serialize) -> io::Result<()> {
     line.serialize(&mut serde_json::Serializer::with_formatter(&mut *to, AsciiFormatter))?;
     to.write_all(b"\n")
 }
@@ -87,6 +95,8 @@ pub struct ExportLine {
     pub headers: BTreeMap<String, String>,
     text: Option<String>,
     body: Option<String>,
+    #[serde(default)]
+    erased: bool,
     /// Only the output of `search` has both of these.
     transaction: Option<IgnoredAny>,
     excerpt: Option<IgnoredAny>,
@@ -98,10 +108,18 @@ impl ExportLine {
         has_origin(line) && serde_json::from_slice::<Self>(line).is_ok_and(|line| line.has_exported_fields())
     }
 
+    /// Whether a line stands for an erased transaction. A signed export has such lines, which have no body to
+    /// import.
+    pub fn is_erased(line: &[u8]) -> bool {
+        memchr::memmem::find(line, br#""erased""#).is_some()
+            && serde_json::from_slice::<Self>(line)
+                .is_ok_and(|line| line.erased && line.text.is_none() && line.body.is_none())
+    }
+
     fn has_exported_fields(&self) -> bool {
         self.origin.starts_with(ORIGIN_SCHEME)
             && self.register.is_some()
-            && (self.text.is_some() || self.body.is_some())
+            && (self.text.is_some() || self.body.is_some() || self.erased)
     }
 
     /// Reads a line that is cut off within its body, which `export` writes last.

@@ -4,4 +4,5 @@
 pub mod export_line;
 pub mod header_matcher;
 mod json_style;
+pub mod signed_line;
 pub mod text_matcher;

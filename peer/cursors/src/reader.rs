@@ -145,6 +145,7 @@ pub struct Reader {
     /// `None` until the transactions around the start are read.
     erasures: Option<ErasureFeed>,
     delivers_erasures: bool,
+    keeps_erased: bool,
     /// The last read that was requested, until its result arrives.
     pending_read: Option<PendingRead>,
     steps: VecDeque<Step>,
@@ -171,6 +172,7 @@ impl Reader {
             cursor: None,
             erasures: None,
             delivers_erasures: false,
+            keeps_erased: false,
             pending_read: None,
             steps: gap.into_iter().collect(),
             cache: BTreeMap::new(),
@@ -181,6 +183,12 @@ impl Reader {
     #[must_use]
     pub fn with_erasures(self, delivers_erasures: bool) -> Self {
         Self { delivers_erasures, ..self }
+    }
+
+    /// Sets whether erased transactions are delivered too. The owner must then leave out their bodies.
+    #[must_use]
+    pub fn keeping_erased(self, keeps_erased: bool) -> Self {
+        Self { keeps_erased, ..self }
     }
 
     /// Makes this the reader of a cursor. With `has_missed`, the subscriber first gets a gap for what the
@@ -429,7 +437,7 @@ impl Reader {
     /// it has no body to process.
     fn needs_delivery(&self, stored: &StoredTransaction, store: &dyn StoreView) -> bool {
         !self.cursor.as_ref().is_some_and(|cursor| cursor.has_acknowledged(stored, store))
-            && !is_erased(store, stored)
+            && (self.keeps_erased || !is_erased(store, stored))
     }
 
     /// Whether removed positions are reported as a gap.

@@ -254,6 +254,7 @@ fn table(certificate: &CertificateInfo, console: &mut Console<'_>) -> Result<(),
         ("addresses", addresses.join(", ")),
         ("serial", certificate.serial.clone()),
         ("SHA-256", certificate.sha256.clone()),
+        ("key", certificate.key_sha256.clone()),
     ];
     console.fields(13, &lines.map(|(name, value)| (name, escape::text(&value))))
 }

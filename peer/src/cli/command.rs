@@ -21,6 +21,7 @@ use sorcha_client::tail::TailArgs;
 use sorcha_client::trace::TraceArgs;
 use sorcha_client::wait::WaitArgs;
 use sorcha_consume::ConsumeArgs;
+use sorcha_proof::VerifyArgs;
 
 use super::config_file::FILE_DEFAULT;
 use super::membership::{self, STATE_DEFAULT};
@@ -85,6 +86,9 @@ pub(super) enum Command {
     Tail(TailArgs),
     /// Write whole transactions to standard output, one JSON object in each line
     Export(ExportArgs),
+    /// Check who has signed the transactions in a file. The file must come from `export --signed`. Does not
+    /// need a peer or a network
+    Verify(VerifyArgs),
     /// Run a command, or post to a web service, for each transaction. A failed transaction is tried again
     #[command(after_long_help = help::CONSUME)]
     Consume(Box<ConsumeArgs>),
@@ -343,6 +347,7 @@ impl Command {
             | Self::Run(_)
             | Self::Dev(_)
             | Self::Backup(_)
+            | Self::Verify(_)
             | Self::Nat(_)
             | Self::Config(_)
             | Self::Metrics

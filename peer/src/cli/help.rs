@@ -22,7 +22,7 @@ pub(super) const HELP: Help = Help {
                 "backup",
             ],
         ),
-        ("Further transaction commands", &["get", "export", "cursors", "wait"]),
+        ("Further transaction commands", &["get", "export", "verify", "cursors", "wait"]),
         (
             "Administration commands",
             &[
@@ -82,6 +82,7 @@ pub(super) const HELP: Help = Help {
         ("Find order 1001 among those of the last day", "search 1001 --register orders --from 24h"),
         ("Submit each line of a file", "submit --register prices --each-line prices.jsonl"),
         ("Write a register's transactions as JSON Lines", "export --register orders --from 2027-01-01"),
+        ("Check a file from `export --signed`", "verify sales.jsonl --root ca.crt"),
         ("Run a script for each order", "consume billing --register orders --exec ./bill.sh"),
         ("Post each order to a service", "consume billing --register orders --post http://localhost:8080/"),
         ("Save a body; the beginning of the id is enough", "get 3fa81c07 order.json"),
@@ -145,6 +146,7 @@ pub(super) const COMMANDS_WITHOUT_PEER: &[&[&str]] = &[
     &["run"],
     &["dev"],
     &["nat"],
+    &["verify"],
     &["metrics"],
     &["application"],
     &["completions"],

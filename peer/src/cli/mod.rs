@@ -92,6 +92,10 @@ fn dispatch(cli: Cli, console: &mut Console<'_>) -> Result<(), Failure> {
         Command::Submit(args) => block_on(submit::submit(&options, &args, console)),
         Command::Tail(args) => block_on(tail::tail(&options, &args, console)),
         Command::Export(args) => block_on(export::export(&options, &args, console)),
+        Command::Verify(args) => {
+            crate::sha256::use_fastest();
+            sorcha_proof::verify(&args, format, console)
+        }
         Command::Consume(args) => block_on(async {
             let consumer = options.for_consumer()?;
             sorcha_client::warn_of_mistyped_registers(&options, &args.registers, &args.register_patterns, console).await;

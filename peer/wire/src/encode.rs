@@ -2,10 +2,11 @@
 //! storing. Cannot fail: the core keeps within the bounds that `decode` checks.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message as _;
-use sorcha_peer_core::envelope::{Carried, Header, Record, SignedRecord};
+use sorcha_peer_core::envelope::{Carried, Envelope, Header, Record, SignedRecord};
 use sorcha_peer_core::message::{
     BacklogMessage, Frame, GoodbyeReason, Message, Missing, PingNotice, Push, Sync, SyncBound, SyncContent,
     SyncRange,
@@ -114,6 +115,11 @@ pub(crate) fn push_to_proto(push: &Push<Carried>) -> v1::Push {
         chunks_follow: push.chunks_follow,
         onward_sites: push.onward.iter().map(|site| site.0).collect(),
     }
+}
+
+/// An envelope with its certificate, and without a body.
+pub fn envelope_to_proto(envelope: &Arc<Envelope>) -> v1::Envelope {
+    carried_envelope(&Carried::Whole(Arc::clone(envelope)), None)
 }
 
 /// An envelope as it travels between peers.

@@ -27,7 +27,8 @@ pub use coding::{PACK_BYTES_MIN, pack};
 pub use decode::{decode_frame, decode_header, decode_record, decode_record_bytes, frame_from_proto};
 pub use deflate::deflate_chunk;
 pub use encode::{
-    encode_frame, encode_header, encode_record, encode_record_bytes, frame_len, frame_to_proto,
+    encode_frame, encode_header, encode_record, encode_record_bytes, envelope_to_proto, frame_len,
+    frame_to_proto,
 };
 pub use erasures::{confirmations_from_proto, confirmations_to_proto};
 pub use error::FrameError;

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _, stream};
 use sorcha_cli::Failure;
 use sorcha_content::export_line::write_line;
+use sorcha_content::signed_line::write_signed_line;
 use sorcha_proto::v1::subscribe_event::Event;
 use sorcha_proto::v1::subscribe_request::Request;
 use sorcha_proto::v1::{Delivery, SubscribeEvent, SubscribeOpen, SubscribeRequest, Transaction};
@@ -47,17 +48,31 @@ pub(super) struct Download {
     period: Range<u64>,
     filter: TermFilter,
     written: Checksum,
+    /// How many of the written lines are of erased transactions.
+    erased: u64,
     omissions: Omissions,
 }
 
 impl Download {
     pub(super) fn new(request: SubscribeOpen, period: Range<u64>, filter: TermFilter) -> Self {
-        Self { request, period, filter, written: Checksum::default(), omissions: Omissions::default() }
+        Self {
+            request,
+            period,
+            filter,
+            written: Checksum::default(),
+            erased: 0,
+            omissions: Omissions::default(),
+        }
     }
 
     /// The number of lines written.
     pub(super) fn written(&self) -> u64 {
         self.written.count
+    }
+
+    /// The number of lines without a body, which only a signed export has.
+    pub(super) fn erased(&self) -> u64 {
+        self.erased
     }
 
     /// The gaps that the last subscription has reported.
@@ -111,8 +126,14 @@ impl Download {
                 continue;
             }
             transaction.position = delivery.position;
-            write_line(output, &transaction).map_err(Failure::from)?;
+            let written = match &delivery.envelope {
+                Some(envelope) => write_signed_line(output, &transaction, envelope),
+                None if self.request.signed => return Err(cannot_sign()),
+                None => write_line(output, &transaction),
+            };
+            written.map_err(Failure::from)?;
             self.written.add(&transaction.id);
+            self.erased += u64::from(transaction.erased);
             meter.set(self.written.count);
         }
     }
@@ -144,6 +165,11 @@ impl Download {
 fn cannot_continue() -> StreamError {
     let message = "the peer's transactions changed while the connection was broken, for example by retention or an erasure";
     Failure::Failed(message.to_owned()).into()
+}
+
+fn cannot_sign() -> StreamError {
+    let message = "this peer gives no signatures: upgrade it to 0.5.0 or later, or export at another peer";
+    Failure::Refused(message.to_owned()).into()
 }
 
 async fn subscribe(client: &Client, open: SubscribeOpen) -> Result<Streaming<SubscribeEvent>, StreamError> {

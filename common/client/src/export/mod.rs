@@ -54,6 +54,9 @@ pub struct ExportArgs {
     /// Export only what was published before this time
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     pub until: Option<u64>,
+    /// Add each origin's signature, so that anyone can check the file with `sorcha-peer verify`
+    #[arg(long)]
+    pub signed: bool,
     /// Exit with 0 even if the peer may lack transactions, for example because it is offline
     #[arg(long)]
     pub allow_incomplete: bool,
@@ -67,6 +70,7 @@ impl ExportArgs {
             from_unix_ms: self.from.unwrap_or(0).saturating_sub(EARLY_ARRIVAL_MS),
             registers: self.registers.clone(),
             register_patterns: self.register_patterns.clone(),
+            signed: self.signed,
             ..SubscribeOpen::default()
         }
     }
@@ -153,6 +157,15 @@ async fn export_transactions(
     }
     for warning in &doubts {
         console.warn(warning);
+    }
+    if args.signed && written > 1 && !args.terms.is_empty() {
+        console.warn("a search leaves out numbers, so `verify` may need --allow-incomplete for this file");
+    }
+    if download.erased() > 0 {
+        console.warn(&format!(
+            "the output has the headers of {}, with the length and hash of each body",
+            count(download.erased(), "erased transaction")
+        ));
     }
     // As with a warning, a closed stream does not fail the command.
     let _closed = writeln!(console.err, "exported {transactions}");

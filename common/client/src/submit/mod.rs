@@ -3,7 +3,6 @@
 mod args;
 mod call;
 mod input;
-mod line_reader;
 mod many;
 mod precheck;
 mod readers;

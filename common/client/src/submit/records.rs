@@ -12,13 +12,9 @@ use sorcha_content::export_line::ExportLine;
 
 use super::args::SubmitArgs;
 use super::input::Input;
-use super::line_reader::{LineError, LineReader};
 use crate::headers;
+use crate::line_reader::{BODY_BYTES_MAX, EXPORT_LINE_BYTES_MAX, LineError, LineReader};
 
-/// The highest value of `limits.bodyBytesMax`.
-const BODY_BYTES_MAX: usize = 256 << 20;
-/// An export needs up to three characters for each byte of a body, and far less than 1 MiB for the rest.
-const EXPORT_LINE_BYTES_MAX: usize = 3 * BODY_BYTES_MAX + (1 << 20);
 /// The extensions of files in which each line must be JSON.
 const JSON_EXTENSIONS: [&str; 3] = ["jsonl", "ndjson", "json"];
 /// What spreadsheets write between the cells of a row, depending on the language.
@@ -96,9 +92,13 @@ impl<'a> RecordReader<'a> {
         record.map(Some).map_err(|fault| Failure::Usage(format!("{}: line {line} {fault}", self.name)))
     }
 
-    /// Skips the empty rows of a CSV file, which have only separators and empty cells.
+    /// Skips the empty rows of a CSV file, which have only separators and empty cells, and the erased
+    /// transactions of a signed export.
     fn next_line(&mut self) -> Result<Option<(u64, String)>, LineError> {
         while let Some((line, text)) = self.lines.next_line()? {
+            if self.args.import && ExportLine::is_erased(text.as_bytes()) {
+                continue;
+            }
             if !self.is_csv || text.split(CELL_SEPARATORS).any(|cell| !matches!(cell, "" | "\"\"")) {
                 return Ok(Some((line, text)));
             }

@@ -6,3 +6,4 @@ mod interruptions;
 mod lines;
 mod round_trip;
 mod selection;
+mod signed;

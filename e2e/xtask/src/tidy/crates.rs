@@ -78,7 +78,14 @@ const NEVER: [(&[&str], &[&[&str]]); 11] = [
         &[DATABASE],
     ),
     (
-        &["sorcha-peer-system", "sorcha-peer-identity", "sorcha-peer-net", "sorcha-backup", "sorcha-consume"],
+        &[
+            "sorcha-peer-system",
+            "sorcha-peer-identity",
+            "sorcha-peer-net",
+            "sorcha-backup",
+            "sorcha-consume",
+            "sorcha-proof",
+        ],
         &[CLUSTER_TYPES, CLUSTER_CLIENT, DATABASE],
     ),
     (

@@ -83,8 +83,16 @@ struct DeliveryJson {
 
 impl From<v1::Delivery> for DeliveryJson {
     fn from(delivery: v1::Delivery) -> Self {
-        let v1::Delivery { position, transaction, more, late, attempt, idempotency_hash, submitted_unix_ms } =
-            delivery;
+        let v1::Delivery {
+            position,
+            transaction,
+            more,
+            late,
+            attempt,
+            idempotency_hash,
+            submitted_unix_ms,
+            envelope: _,
+        } = delivery;
         let transaction = v1::Transaction { position, ..transaction.unwrap_or_default() };
         let has_body = !transaction.body.is_empty() || transaction.body_bytes == 0;
         Self {

@@ -190,7 +190,7 @@ async fn take_next(
     count_deliveries(context, &events);
     let mut messages = Vec::with_capacity(events.len());
     for event in events {
-        let message = match encode(&context.node, &filter, event).await? {
+        let message = match encode(&context.node, &filter, event, false).await? {
             Encoded::Message(message, _) => *message,
             Encoded::Vanished { position, is_erased: false } => gap_at(position),
             // The batch returns, and comes again without the erased transaction.

@@ -44,6 +44,8 @@ pub(super) struct Deliveries<'a> {
     pub(super) reader: Reader,
     pub(super) tracking: Tracking,
     pub(super) events: &'a mpsc::Sender<OutgoingEvent>,
+    /// See `SubscribeOpen.signed`.
+    pub(super) is_signed: bool,
 }
 
 impl<'a> Deliveries<'a> {
@@ -75,7 +77,8 @@ impl<'a> Deliveries<'a> {
     /// Sends one event, in parts if it has a large body.
     async fn deliver(&mut self, event: sorcha_peer_cursors::Event) -> Result<(), ApiError> {
         let mark = event.mark();
-        let (mut event, mut rest, mark) = match encode(&self.context.node, &self.filter, event).await? {
+        let encoded = encode(&self.context.node, &self.filter, event, self.is_signed).await?;
+        let (mut event, mut rest, mark) = match encoded {
             Encoded::Message(message, rest) => (*message, rest, mark),
             Encoded::Vanished { position, is_erased: false } => {
                 (gap_at(position), None, Some(Mark::Gap((position, position))))

@@ -6,6 +6,7 @@ use sorcha_peer_core::types::PeerId;
 use sorcha_peer_cursors::{Event, Filter, GapCause, OriginGap};
 use sorcha_peer_node::handle::NodeHandle;
 use sorcha_peer_store::StoredTransaction;
+use sorcha_peer_wire::envelope_to_proto;
 use sorcha_proto::v1;
 use sorcha_proto::v1::subscribe_event::Event as Message;
 
@@ -25,10 +26,16 @@ pub(super) enum Encoded {
     Vanished { position: u64, is_erased: bool },
 }
 
-pub(super) async fn encode(node: &NodeHandle, filter: &Filter, event: Event) -> Result<Encoded, ApiError> {
+/// With `is_signed`, a transaction gets its envelope, and an erased one loses only its body.
+pub(super) async fn encode(
+    node: &NodeHandle,
+    filter: &Filter,
+    event: Event,
+    is_signed: bool,
+) -> Result<Encoded, ApiError> {
     let message = match event {
         Event::Transaction { stored, late, attempt } => {
-            return encode_transaction(node, filter, stored, late, attempt).await;
+            return encode_transaction(node, filter, stored, late, attempt, is_signed).await;
         }
         Event::Gap((from, to), cause) => {
             let reason = if cause == GapCause::OtherFilter { OTHER_FILTER } else { "" };
@@ -57,15 +64,21 @@ async fn encode_transaction(
     stored: StoredTransaction,
     late: bool,
     attempt: u32,
+    is_signed: bool,
 ) -> Result<Encoded, ApiError> {
     let position = stored.position;
     let mut transaction = view::transaction(&stored);
+    transaction.erased |= is_signed && is_erased(node.store(), &stored);
     let mut rest = None;
     transaction.body = match &stored.body {
-        _ if !filter.includes_body(&stored) => Bytes::new(),
+        _ if transaction.erased || !filter.includes_body(&stored) => Bytes::new(),
         Some(body) => body.clone(),
         None => match rest.insert(BodyReader::new(node.store().clone(), &stored)).next_chunk().await {
             Ok(chunk) => chunk.unwrap_or_default(),
+            Err(_) if is_signed && is_erased(node.store(), &stored) => {
+                transaction.erased = true;
+                Bytes::new()
+            }
             Err(_) if is_erased(node.store(), &stored) => {
                 return Ok(Encoded::Vanished { position, is_erased: true });
             }
@@ -75,7 +88,7 @@ async fn encode_transaction(
             Err(error) => return Err(error),
         },
     };
-    let rest = rest.filter(|rest| !rest.is_complete());
+    let rest = rest.filter(|rest| !transaction.erased && !rest.is_complete());
     let idempotency_hash = duplicate_mark(&stored, &transaction);
     let submitted = stored.envelope.header().shared_key.as_ref().and_then(|key| key.submitted);
     let delivery = v1::Delivery {
@@ -86,6 +99,7 @@ async fn encode_transaction(
         attempt,
         idempotency_hash,
         submitted_unix_ms: submitted.unwrap_or_default().as_unix_ms(),
+        envelope: is_signed.then(|| Box::new(envelope_to_proto(&stored.envelope))),
     };
     Ok(Encoded::Message(Box::new(Message::Delivery(delivery)), rest))
 }

@@ -176,6 +176,11 @@ fn check_open(open: &SubscribeOpen) -> Result<(), ApiError> {
         );
         return Err(ApiError::invalid("last", message));
     }
+    if open.signed && !open.cursor.is_empty() {
+        let message =
+            "a cursor skips erased transactions, so it cannot be signed: subscribe without a cursor";
+        return Err(ApiError::invalid("signed", message));
+    }
     if subscribe_open::Start::try_from(open.start).is_err() {
         let message = format!("start {} is not known: use EARLIEST, LATEST, POSITION or TIME", open.start);
         return Err(ApiError::invalid("start", message));

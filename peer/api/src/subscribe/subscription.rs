@@ -127,6 +127,7 @@ async fn serve(
     let subscription = read_subscription(context, &open, u64::MAX).await?;
     let cursor = context.access.stored_cursor(&open.cursor);
     let filter = Arc::clone(&subscription.filter);
+    let is_signed = open.signed;
     let mut claim = None;
     let (generation, position, reader, tracking) = if cursor.is_empty() {
         let start = subscription.start;
@@ -141,7 +142,7 @@ async fn serve(
         } else {
             Tracking::None
         };
-        (0, position, reader.with_erasures(open.erasures), tracking)
+        (0, position, reader.with_erasures(open.erasures).keeping_erased(is_signed), tracking)
     } else {
         let opened = claim.insert(context.cursors.send(&cursor, Request::OpenStream(subscription, client)));
         let Reply::Stream { generation, position, reader } = opened.next_answer().await? else {
@@ -156,7 +157,7 @@ async fn serve(
         biased;
         Some(ended) = async { Some(claim?.next_answer().await) } => ended.map(drop),
         Some(ended) = acknowledging => ended,
-        ended = Deliveries { context, filter, reader, tracking, events }.run() => ended,
+        ended = Deliveries { context, filter, reader, tracking, events, is_signed }.run() => ended,
     }
 }
 

@@ -35,6 +35,11 @@ impl ChainCache {
         Self { current, history, members, chains: Mutex::default() }
     }
 
+    /// Checks signers by these roots alone, without a roster or revocations.
+    pub(crate) fn of_roots(roots: TrustBundle) -> Self {
+        Self::new(Arc::default(), roots, None)
+    }
+
     /// The trust domains of the current and the retired roots.
     pub(crate) fn trust_domains(&self) -> impl Iterator<Item = &str> {
         self.history.trust_domains()

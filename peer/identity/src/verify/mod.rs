@@ -9,6 +9,7 @@
 pub mod fuzzing;
 pub mod header_signer;
 mod job_queue;
+pub mod offline;
 mod signature_cache;
 mod signature_field;
 

@@ -7,7 +7,11 @@ use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
 use sorcha_text::TextError;
 
 /// Bytes read at a time. The first read decides the encoding and the line ends.
-const READ_BYTES: usize = 64 * 1024;
+pub const READ_BYTES: usize = 64 * 1024;
+/// The highest value of `limits.bodyBytesMax`.
+pub(crate) const BODY_BYTES_MAX: usize = 256 << 20;
+/// An export needs up to three characters for each byte of a body, and far less than 1 MiB for the rest.
+pub const EXPORT_LINE_BYTES_MAX: usize = 3 * BODY_BYTES_MAX + (1 << 20);
 /// The byte-order mark. Files that were joined have it at the beginning of later lines too.
 const MARK: char = '\u{feff}';
 /// Ctrl-Z, which `copy` of Windows appends when it joins files.
@@ -15,7 +19,7 @@ const END_OF_FILE: char = '\u{1a}';
 
 /// Why the next line cannot be read. Lines are counted from 1.
 #[derive(Debug)]
-pub(super) enum LineError {
+pub enum LineError {
     Io(io::Error),
     Encoding(TextError),
     BrokenUtf16 { line: u64 },
@@ -78,7 +82,7 @@ impl<R: Read> Read for Transcoder<R> {
 }
 
 /// Reads the lines that are not blank, each with its number in the file.
-pub(super) struct LineReader<R> {
+pub struct LineReader<R> {
     source: BufReader<Transcoder<R>>,
     is_utf16: bool,
     /// A line feed, or a carriage return in a file that has no line feeds, as Excel for Mac writes it.
@@ -89,8 +93,8 @@ pub(super) struct LineReader<R> {
 }
 
 impl<R: Read> LineReader<R> {
-    /// Each read of `source` must fill the buffer unless the file ends, so `source` must not be a pipe.
-    pub(super) fn new(source: R, bytes_max: usize) -> Result<Self, LineError> {
+    /// The first read of `source` must give [`READ_BYTES`] unless the file ends, which a pipe may not do.
+    pub fn new(source: R, bytes_max: usize) -> Result<Self, LineError> {
         let mut source = BufReader::with_capacity(READ_BYTES, source);
         let start = source.fill_buf()?;
         let utf16 =
@@ -112,7 +116,7 @@ impl<R: Read> LineReader<R> {
     }
 
     /// The next line without its end; `None` at the end of the file.
-    pub(super) fn next_line(&mut self) -> Result<Option<(u64, String)>, LineError> {
+    pub fn next_line(&mut self) -> Result<Option<(u64, String)>, LineError> {
         while !self.source.fill_buf()?.is_empty() {
             self.number += 1;
             let mut line = self.read_line()?;
