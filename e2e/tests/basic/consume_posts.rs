@@ -90,34 +90,40 @@ fn a_post_has_the_current_token_the_passed_headers_and_what_a_strict_server_need
     Ok(())
 }
 
+fn start_behind(proxy: &TcpListener, peer: &Solo, url: &str) -> anyhow::Result<Worker> {
+    let mut command = consume(peer, url);
+    command.args(["--park-after", "1"]).env_remove("NO_PROXY").env_remove("no_proxy");
+    let proxy = format!("http://me:secret@{}", proxy.local_addr()?);
+    Worker::start(command.env("HTTP_PROXY", &proxy).env("HTTPS_PROXY", &proxy))
+}
+
 #[test]
-fn a_post_goes_through_the_proxy_unless_its_service_is_on_this_machine() -> anyhow::Result<()> {
+fn a_post_with_tls_goes_through_the_proxy_whose_refusal_counts_no_attempt() -> anyhow::Result<()> {
     let peer = Solo::launch("office")?;
     submit(&peer, "orders", b"order")?;
-    let start = |url: &str, variable: &str, proxy: &TcpListener| {
-        let mut command = consume(&peer, url);
-        command.args(["--park-after", "1", "--lease", "2s"]).env_remove("NO_PROXY").env_remove("no_proxy");
-        Worker::start(command.env(variable, format!("http://me:secret@{}", proxy.local_addr()?)))
-    };
-    for (url, variable, line) in [
-        ("http://billing.test/orders", "HTTP_PROXY", "POST http://billing.test/orders HTTP/1.1"),
-        ("https://billing.test/orders", "HTTPS_PROXY", "CONNECT billing.test:443 HTTP/1.1"),
-    ] {
-        let (proxy, _) = listen()?;
-        let _worker = start(url, variable, &proxy)?;
+    let (proxy, _) = listen()?;
+    let worker = start_behind(&proxy, &peer, "https://billing.test/orders")?;
+    for _ in 0..2 {
         let post = Post::receive(&proxy)?;
-        ensure!(post.head.starts_with(line), "{}", post.head);
+        ensure!(post.head.starts_with("CONNECT billing.test:443 "), "{}", post.head);
         assert_eq!(post.header("proxy-authorization"), "Basic bWU6c2VjcmV0");
-        let address = proxy.local_addr()?.to_string();
-        drop(proxy);
-        post.answer("407 Proxy Authentication Required")?;
-        await_answer(&peer, "/v1/cursors/billing", |cursor| {
-            cursor["workers"].to_string().contains(&address)
-        })?;
+        post.answer("403 Forbidden")?;
     }
-    let (service, url) = listen()?;
-    let _worker = start(&url, "HTTP_PROXY", &listen()?.0)?;
-    let post = Post::receive(&service)?;
-    ensure!(post.head.starts_with("POST /orders ") && post.header("proxy-authorization").is_empty());
-    post.answer("200 OK")
+    let address = proxy.local_addr()?.to_string();
+    wait::until("the worker names the proxy", SOON, || worker.errors().contains(&address).then_some(()))
+}
+
+#[test]
+fn a_post_without_tls_or_to_this_machine_passes_no_proxy() -> anyhow::Result<()> {
+    // 0.0.0.0 reaches the service too, but is no loopback address.
+    for start in ["http://0.0.0.0", "https://127.0.0.1"] {
+        let peer = Solo::launch("office")?;
+        submit(&peer, "orders", b"order")?;
+        let (proxy, _) = listen()?;
+        let (service, url) = listen()?;
+        let _worker = start_behind(&proxy, &peer, &url.replace("http://127.0.0.1", start))?;
+        wait::until("the worker connects to the service", SOON, || service.accept().ok())?;
+        ensure!(proxy.accept().is_err(), "{start} has passed the proxy");
+    }
+    Ok(())
 }

@@ -164,8 +164,8 @@ pub(super) const COMMANDS_WITHOUT_PEER: &[&[&str]] = &[
 
 pub(super) const CONSUME: &str = "\
 A command gets the variables SORCHA_ID, SORCHA_REGISTER, SORCHA_ORIGIN, SORCHA_PUBLISHED, SORCHA_SEQUENCE, SORCHA_LATE and \
-SORCHA_ATTEMPT, each header as in SORCHA_HEADER_CONTENT_TYPE, and all headers as JSON in SORCHA_HEADERS. A post obeys HTTP_PROXY, \
-HTTPS_PROXY and NO_PROXY. --timeout limits one run of the command or one post, and is an hour by default.
+SORCHA_ATTEMPT, each header as in SORCHA_HEADER_CONTENT_TYPE, and all headers as JSON in SORCHA_HEADERS. A post to an https:// URL \
+obeys HTTPS_PROXY and NO_PROXY. --timeout limits one run of the command or one post, and is an hour by default.
 
 To fail over between peers, give --api or SORCHA_API the https:// addresses of their ports for applications, with commas between them. \
 The command then reads SORCHA_CA or SORCHA_CA_FILE, and SORCHA_TOKEN or SORCHA_TOKEN_FILE, as the client libraries do.";

@@ -65,7 +65,6 @@ impl WebService {
             (header::ACCEPT, HeaderValue::from_static("*/*")),
         ]);
         default_headers.extend(authorization.map(|value| (header::AUTHORIZATION, value)));
-        default_headers.extend(proxy.as_ref().and_then(WebProxy::request_header));
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
@@ -129,9 +128,6 @@ impl WebService {
         }
         if matches!(status, StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE) {
             return Err(HandlerError::Busy { reason: format!("the service answered {status}"), wait });
-        }
-        if status == StatusCode::PROXY_AUTHENTICATION_REQUIRED {
-            return Err(HandlerError::Unavailable(format!("{name} cannot be reached: {status}")));
         }
         let text = text.map_or_default(http_body_util::Collected::to_bytes);
         let text = String::from_utf8_lossy(&text).split_whitespace().collect::<Vec<_>>().join(" ");
