@@ -36,8 +36,7 @@ fn encode(value: &str) -> String {
 
 fn post(peer: &Solo, path: &str, headers: &[(&str, &str)], body: &[u8]) -> anyhow::Result<Value> {
     let lines: Vec<String> = headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
-    let head = format!("accept: application/json\r\n{}", lines.concat());
-    let answer = Connection::open(&peer.api(), SOON)?.send("POST", path, &head, body)?;
+    let answer = Connection::open(&peer.api(), SOON)?.send("POST", path, &lines.concat(), body)?;
     ensure!(answer.code < 300, "{answer:?}");
     Ok(answer.json())
 }

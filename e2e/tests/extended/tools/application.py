@@ -17,7 +17,7 @@ received = []
 
 def post(message):
     connection = http.client.HTTPConnection(api)
-    connection.request("POST", "/v1/ingest?register=orders", message.body, {**message.headers, "Accept": "application/json"})
+    connection.request("POST", "/v1/ingest?register=orders", message.body, message.headers)
     response = connection.getresponse()
     return response.status, json.load(response)
 

@@ -74,7 +74,7 @@ pub(crate) struct BulkSummary {
     /// Number of messages that fewer peers than requested held after `wait`.
     pub(crate) pending: u64,
     /// Id of the last message's transaction; empty if the request had no message.
-    pub(crate) id: String,
+    id: String,
     /// The first warning of any message.
     #[serde(skip_serializing_if = "String::is_empty")]
     warning: String,

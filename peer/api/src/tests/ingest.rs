@@ -21,11 +21,10 @@ const LINES: (&str, &str) = ("Content-Type", "application/x-ndjson");
 const STRUCTURED: (&str, &str) = ("Content-Type", "Application/CloudEvents+JSON; charset=utf-8");
 const BATCH: (&str, &str) = ("Content-Type", "application/cloudevents-batch+json");
 const GZIP: (&str, &str) = ("Content-Encoding", "gzip");
-const SUMMARY: (&str, &str) = ("Accept", "application/json");
 const TRACE: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
 
 async fn post(peer: &TestPeer, headers: &[(&str, &str)], body: impl Into<Bytes>) -> HttpResponse {
-    http(Method::POST, &peer.api, PATH, &[headers, &[SUMMARY]].concat(), body).await
+    http(Method::POST, &peer.api, PATH, headers, body).await
 }
 
 /// Posts with Basic authentication to the port for applications.
@@ -93,10 +92,14 @@ async fn a_cloud_event_keeps_its_attributes_and_is_stored_once_in_whichever_mode
     assert_eq!(counts(&post(&peer, &[BATCH], batch).await), (201, 1, 2));
     assert_eq!(counts(&post(&peer, &[BATCH], "[]").await), (200, 0, 0));
     let elsewhere = http(Method::POST, &peer.api, "/v1/ingest?register=audit", &binary, "tea").await;
-    // Without `Accept`, a single event gets no body.
-    assert_eq!((elsewhere.code.as_u16(), elsewhere.text()), (201, String::new()));
-    let location = elsewhere.headers[header::LOCATION].to_str().expect("a path");
-    assert_eq!(get(&peer.api, location).await.json()["register"], "audit");
+    assert_eq!(counts(&elsewhere), (201, 1, 0));
+}
+
+#[tokio::test]
+async fn a_broker_that_expects_an_event_in_reply_gets_no_body() {
+    let peer = TestPeer::start().await;
+    let response = post(&peer, &[STRUCTURED, ("Prefer", "reply")], event("1", &json!({})).to_string()).await;
+    assert_eq!((response.code.as_u16(), response.text()), (201, String::new()));
 }
 
 #[tokio::test]

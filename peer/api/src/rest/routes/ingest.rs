@@ -56,7 +56,7 @@ pub(super) fn routes() -> Vec<Route> {
         Route::post(INGEST_PATH, "ingest", Permission::Application, ingest)
             .options(allow_deliveries)
             .summary("Submit CloudEvents, JSON Lines or the body of a webhook")
-            .description("Each CloudEvent (binary, structured or batch mode) becomes a transaction, once for each source and id. So does each line of `application/x-ndjson`. Any other body becomes one transaction. `Content-Type`, `traceparent`, `tracestate` and an event's attributes are kept as headers. The body may have `Content-Encoding: gzip`, and the token may be the password of Basic authentication. The response to a single CloudEvent has a body only if `Accept` names `application/json`. `OPTIONS` answers the handshake of the CloudEvents webhook specification.")
+            .description("Each CloudEvent (binary, structured or batch mode) becomes a transaction, once for each source and id. So does each line of `application/x-ndjson`. Any other body becomes one transaction. `Content-Type`, `traceparent`, `tracestate` and an event's attributes are kept as headers. The body may have `Content-Encoding: gzip`, and the token may be the password of Basic authentication. With `Prefer: reply`, which Knative sends, a success has no body. `OPTIONS` answers the handshake of the CloudEvents webhook specification.")
             .responds(201, JSON)
             .also_responds(OTHER_SUCCESSES)
             .binary_body()
@@ -116,8 +116,7 @@ async fn ingest(
     };
     let format = BodyFormat::detect(&headers)?;
     let is_compressed = gzip::is_compressed(&headers)?;
-    // A broker such as Knative's takes the body of the response for a further event, or for a failure.
-    let sends_summary = !format.is_single_event() || names_json(&headers);
+    let expects_event = expects_event_in_reply(&headers);
     let kept_headers =
         read_kept_headers(&headers, query.values(&KEEP_HEADER).chain(query.given(&KEY_HEADER)))?;
     let idempotency_key = match query.given(&KEY_HEADER) {
@@ -136,15 +135,16 @@ async fn ingest(
         (0, 0) => StatusCode::OK,
         (0, 1..) => StatusCode::CREATED,
     };
-    let location =
-        format.is_single_event().then(|| [(header::LOCATION, format!("/v1/transactions/{}", summary.id))]);
-    let response = if sends_summary { Json(summary).into_response() } else { ().into_response() };
-    Ok((status, location, response).into_response())
+    Ok(if expects_event { status.into_response() } else { (status, Json(summary)).into_response() })
 }
 
-fn names_json(headers: &HeaderMap) -> bool {
-    let mut accepted = headers.get_all(header::ACCEPT).into_iter().filter_map(|value| value.to_str().ok());
-    accepted.any(|types| types.contains(JSON))
+/// Whether the sender takes the body of the response for a further event, and any other body for a failure
+/// (Knative's data plane contract, "Derived (Reply) Events").
+fn expects_event_in_reply(headers: &HeaderMap) -> bool {
+    let values = headers.get_all("prefer").into_iter().filter_map(|value| value.to_str().ok());
+    values
+        .flat_map(|value| value.split(','))
+        .any(|preference| preference.trim().eq_ignore_ascii_case("reply"))
 }
 
 fn stopped() -> ApiError {
