@@ -145,6 +145,8 @@ fn open_gives_the_browser_the_token_without_showing_it() -> anyhow::Result<()> {
     click(&browser, "#ban-do")?;
     await_text(&browser, "bans-table", "192.0.2.7")?;
 
+    // The browser holds the page's requests back while it asks for the new token.
     std::fs::write(token_file, "another-token-of-the-administrator")?;
-    await_text(&browser, "stale", "Reload the page")
+    await_text(&browser, "stale", "This page shows the state at")?;
+    await_text(&browser, "state", "unknown")
 }
