@@ -38,6 +38,8 @@ pub fn command_of(program: &Path) -> Command {
     for (key, _) in std::env::vars_os().filter(|(key, _)| key.to_string_lossy().starts_with("SORCHA_")) {
         command.env_remove(key);
     }
+    // The programs behave differently in a pod, and the tests themselves may run in one.
+    command.env_remove("KUBERNETES_SERVICE_HOST");
     command
 }
 

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use sha2::{Digest as _, Sha256};
 use sorcha_cli::Failure;
-use sorcha_config::{LOCAL_MODE_HEADING, LoadedConfig, Mode, Setting};
+use sorcha_config::{LOCAL_MODE_HEADING, LoadedConfig, POD_VARIABLE, Setting};
 use sorcha_peer_node::handle::ConfigWarning;
 
 /// Loads a file as a starting peer does. The second argument is `--name`.
@@ -20,9 +20,10 @@ pub(crate) struct ConfigSource {
 }
 
 impl ConfigSource {
-    /// Whether people edit the file. A pipe cannot be read again, and an operator restarts its peers itself.
-    pub(super) fn is_edited_by_hand(&self, mode: Mode) -> bool {
-        mode == Mode::Strict
+    /// Whether people edit the file. A pipe cannot be read again. A pod's file changes long before a rollout
+    /// replaces the pod, and local mode restarts its peers itself.
+    pub(super) fn is_edited_by_hand(&self) -> bool {
+        std::env::var_os(POD_VARIABLE).is_none()
             && self.path.is_file()
             && !std::fs::read(&self.path).is_ok_and(|text| text.starts_with(LOCAL_MODE_HEADING.as_bytes()))
     }

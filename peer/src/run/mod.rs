@@ -44,7 +44,7 @@ pub(crate) fn run(source: &ConfigSource, is_default_file: bool) -> Result<(), Fa
     let file = &source.path;
     let (loaded, sha256) = (source.load)(file, source.name.as_deref())?;
     sorcha_cli::limits::raise_open_files();
-    let LoadedConfig { config, mode, warnings, settings } = loaded;
+    let LoadedConfig { config, warnings, settings, .. } = loaded;
     log::init(&config.log.level, config.log.format)
         .map_err(|problem| Failure::Usage(format!("{}: {problem}", file.display())))?;
     for warning in &warnings {
@@ -58,7 +58,7 @@ pub(crate) fn run(source: &ConfigSource, is_default_file: bool) -> Result<(), Fa
     let custom_path = std::path::absolute(file).ok().filter(|path| !is_default_file && path.is_file());
     let file = ConfigFile {
         custom_path,
-        watched: source.is_edited_by_hand(mode).then(|| source.clone()),
+        watched: source.is_edited_by_hand().then(|| source.clone()),
         sha256,
         settings,
         warnings,

@@ -108,6 +108,19 @@ fn an_edit_of_the_configuration_is_a_problem_until_the_peer_has_restarted_with_i
 }
 
 #[test]
+fn a_changed_configuration_is_no_problem_in_a_pod() -> anyhow::Result<()> {
+    let mut peer = Solo::prepare("alice")?;
+    peer.set_environment(vec![("KUBERNETES_SERVICE_HOST".to_owned(), "127.0.0.1".to_owned())]);
+    let _running = peer.start()?;
+    peer.configure("retention: {age: 30d}\n")?;
+    // The warning about this file shows that the peer has read its files again.
+    std::fs::write(peer.path().join("partners"), "127.0.0.1:1\n")?;
+    let status = await_answer(&peer, "/v1/status", |status| !items(&status["configWarnings"]).is_empty())?;
+    ensure!(!status["configWarnings"].to_string().contains("restart"), "{status}");
+    Ok(())
+}
+
+#[test]
 fn the_check_of_a_bridge_reads_its_token_file() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     std::fs::write(
