@@ -8,16 +8,17 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use anyhow::{Context as _, ensure};
-use sorcha_e2e::client::{SOON, await_count, get};
+use sorcha_e2e::client::{SOON, get};
 use sorcha_e2e::files::read_source;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::process::Process;
 use sorcha_e2e::worker::Worker;
-use sorcha_e2e::{apiserver, needs, peers, ports, programs, require, wait};
+use sorcha_e2e::{apiserver, needs, ports, programs, require, wait};
 
 use crate::bridge::line::{Forwarder, Line};
 
 const TOPIC: &str = "sensors/Kühlraum 1/temperature";
+const TOKEN: &str = "the-token-of-bento-at-the-shop-0123456789";
 /// Where Debian puts the broker, which is not on every user's PATH.
 const MOSQUITTO: &str = "/usr/sbin/mosquitto";
 
@@ -71,7 +72,7 @@ fn read_manual(peer: &Solo, broker: &Broker, bento_port: u16) -> anyhow::Result<
 fn start_bento(bento: &Path, manual: &str, name: &str, folder: &Path) -> anyhow::Result<Worker> {
     let block = manual.split("```").find_map(|block| block.strip_prefix(&format!("yaml\n# {name}\n")));
     std::fs::write(folder.join(name), block.with_context(|| format!("the manual has no {name}"))?)?;
-    Worker::start(Command::new(bento).args(["-c", name]).current_dir(folder))
+    Worker::start(Command::new(bento).args(["-c", name]).env("SORCHA_TOKEN", TOKEN).current_dir(folder))
 }
 
 fn find_programs() -> Result<PathBuf, String> {
@@ -81,7 +82,7 @@ fn find_programs() -> Result<PathBuf, String> {
     bento.ok_or_else(|| "Bento or Mosquitto is missing: run `cargo xtask test --install=tools`".to_owned())
 }
 
-/// Starts two peers that reach each other only through their lines.
+/// Starts two peers that reach each other only through their lines. The first one requires tokens.
 fn start_peers(sites: [&Solo; 2], lines: &[Arc<Line>]) -> anyhow::Result<(Vec<Forwarder>, Vec<Process>)> {
     let start = |(index, site): (usize, &&Solo)| Forwarder::start(lines.to_vec(), index, site.peer_address());
     let forwarders = sites.iter().enumerate().map(start).collect::<anyhow::Result<Vec<_>>>()?;
@@ -92,7 +93,11 @@ fn start_peers(sites: [&Solo; 2], lines: &[Arc<Line>]) -> anyhow::Result<(Vec<Fo
             "bootstrap: {{addresses: ['{other}']}}\nadvertise: ['{own}']\nproxy: {{url: none}}\n"
         ))?;
     }
-    Ok((forwarders, peers::start_all(sites)?))
+    sites[0].require_tokens()?;
+    let applications = format!("applications: [{{name: mqtt, token: {TOKEN}, write: [sensors]}}]");
+    std::fs::write(sites[0].path().join("applications.yaml"), applications)?;
+    std::fs::write(sites[0].path().join("admin.token"), TOKEN.replace("bento", "the-administrator"))?;
+    Ok((forwarders, sites.into_iter().map(Solo::start).collect::<anyhow::Result<_>>()?))
 }
 
 #[test]
@@ -107,6 +112,8 @@ fn every_mqtt_message_reaches_the_other_site_although_the_line_is_cut() -> anyho
         }
     };
     let _running = start_peers([&shop, &office], &lines)?;
+    let admin_token = format!("--token-file={}/admin.token", shop.path().display());
+    shop.cli(&[&admin_token, "register", "create-open", "sensors"])?.ok()?;
     let shop_broker = Broker::start(shop.path())?;
     let office_broker = Broker::start(office.path())?;
     let bento_port = ports::free_port(Ipv4Addr::LOCALHOST)?;
@@ -134,7 +141,8 @@ fn every_mqtt_message_reaches_the_other_site_although_the_line_is_cut() -> anyho
     await_messages(20)?;
     cut(true);
     shop_broker.publish(20..80)?;
-    await_count(&shop, 80)?;
+    let read_status = || shop.cli(&[&admin_token, "status", "--output=json"])?.ok()?.json();
+    wait::for_answer("the shop's transactions", SOON, read_status, |status| status["transactions"] == 80)?;
     ensure!(get(&office, "/v1/status")?["transactions"] == 20, "the line is not cut");
     cut(false);
     shop_broker.publish(80..100)?;
