@@ -134,7 +134,7 @@ fn many_peers_are_soon_on_the_page() -> anyhow::Result<()> {
         let there = format!(
             "document.querySelectorAll('#peers-table tbody tr').length >= {shown} && {COUNTED} >= {counted}"
         );
-        browser.until("all peers", LOADED_SOMETIME, &there)?;
+        browser.until("all peers", ANSWERED_SOMETIME, &there)?;
         let loaded = began.elapsed();
         let is_loaded_soon = began.elapsed_without_load() < limit;
         browser.until("all answers", ANSWERED_SOMETIME, ANSWERED)?;
