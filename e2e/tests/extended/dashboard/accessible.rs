@@ -70,7 +70,7 @@ impl Inspection {
         }
         for (device, width) in WIDTHS {
             self.browser.resize(width)?;
-            let mut found = self.layout_faults(width)?;
+            let mut found = self.page_faults(width)?;
             for scheme in ["light", "dark"] {
                 let media = json!({"features": [{"name": "prefers-color-scheme", "value": scheme}]});
                 self.browser.devtools("Emulation.setEmulatedMedia", &media)?;
@@ -88,11 +88,13 @@ impl Inspection {
         Ok(())
     }
 
-    fn layout_faults(&self, width: u32) -> anyhow::Result<Vec<String>> {
+    fn page_faults(&self, width: u32) -> anyhow::Result<Vec<String>> {
         let script = format!(
             "const page = document.documentElement;
              const clipped = [...document.querySelectorAll('.wide, dialog')].filter((box) => box.scrollWidth > box.clientWidth);
+             const warning = document.getElementById('stale').textContent;
              return [
+               /Cannot read properties|is not (a function|defined|iterable)/.test(warning) && 'a script fails: ' + warning,
                page.scrollWidth > {width} && page.scrollWidth + ' pixels wide',
                page.scrollHeight > {HEIGHT_MAX} && page.scrollHeight + ' pixels tall',
                ...clipped.map((box) => box.firstElementChild.id + ' is clipped'),
