@@ -213,7 +213,7 @@ fn a_machine_joins_again_in_one_command_and_loses_nothing() -> anyhow::Result<()
 }
 
 #[test]
-fn the_status_shows_failing_addresses_of_the_invitation_only_without_a_link() -> anyhow::Result<()> {
+fn the_status_shows_only_the_failure_of_the_invitations_address_that_has_worked() -> anyhow::Result<()> {
     const OFFICE_LAN: &str = "192.168.77.2:7450";
     let lab = lab_or_skip!();
     let office_host = lab.public.host()?;
@@ -232,7 +232,9 @@ fn the_status_shows_failing_addresses_of_the_invitation_only_without_a_link() ->
     let table = status(&shop_host, "table").context("a status")?.text();
     ensure!(!table.contains(OFFICE_LAN), "{table}");
     drop(office);
-    wait::until("the status says what was tried", SOON, || {
-        status(&shop_host, "table")?.text().contains(OFFICE_LAN).then_some(())
+    wait::until("the status says why the public address fails", SOON, || {
+        let table = status(&shop_host, "table")?.text();
+        let is_refused = table.lines().any(|line| line.contains(&public) && line.contains("refused"));
+        (is_refused && !table.contains(OFFICE_LAN)).then_some(())
     })
 }
