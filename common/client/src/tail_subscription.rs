@@ -27,7 +27,8 @@ use crate::wait_until;
 const ACKS_QUEUED_MAX: usize = 64;
 /// Printed transactions whose acknowledgement is not durable yet; that takes a second or two.
 const UNSETTLED_MAX: usize = 65_536;
-/// Transactions that share one acknowledgement, and one sync of the output file, while more keep arriving (guess).
+/// Transactions that share one acknowledgement, and one sync of the output file, while more keep arriving
+/// (guess).
 const UNSYNCED_MAX: usize = 1_000;
 
 /// Printed transactions that may be delivered again after a reconnect.
@@ -200,8 +201,8 @@ impl Subscription {
         Ok(())
     }
 
-    /// Acknowledges a position that is written to `out`. That waits until no event is ready, so that a backlog
-    /// needs few writes and syncs.
+    /// Acknowledges a position that is written to `out`. That waits until no event is ready, so that a
+    /// backlog needs few writes and syncs.
     pub(crate) async fn acknowledge(&mut self, position: u64, out: &mut dyn Write) -> Result<(), Failure> {
         if !self.named {
             return Ok(());
@@ -214,7 +215,8 @@ impl Subscription {
         Ok(())
     }
 
-    /// Flushes and syncs the output, and then acknowledges the last printed position and with it all earlier ones.
+    /// Flushes and syncs the output, and then acknowledges the last printed position and with it all earlier
+    /// ones.
     async fn flush(&mut self, out: &mut dyn Write) -> Result<(), Failure> {
         out.flush()?;
         if let Some((position, _)) = self.unsynced.take() {

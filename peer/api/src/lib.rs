@@ -28,6 +28,7 @@ mod error;
 pub mod fuzzing;
 pub mod grpc;
 mod ingest;
+mod ingest_refusals;
 pub mod listen;
 mod manage;
 mod mutes;

@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use crate::body_budget::BodyBudget;
 use crate::cursor_service::driver::CursorDriver;
 use crate::cursor_service::keepers;
-use crate::ingest::refusals::IngestRefusals;
+use crate::ingest_refusals::IngestRefusals;
 use crate::mutes::Mutes;
 use crate::shares::{Resource, Shares};
 

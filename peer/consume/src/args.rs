@@ -26,8 +26,8 @@ pub struct ConsumeArgs {
     /// URL to which each transaction is posted as a CloudEvent. A 2xx response acknowledges the transaction
     #[arg(long, value_name = "URL")]
     pub(crate) post: Option<String>,
-    /// Post in the structured mode of CloudEvents, with the attributes and the body in one JSON object. Use it
-    /// for a service whose SDK does not decode percent-encoded headers
+    /// Post in the structured mode of CloudEvents, with the attributes and the body in one JSON object. Use
+    /// it for a service whose SDK does not decode percent-encoded headers
     #[arg(long, conflicts_with = "exec")]
     pub(crate) structured: bool,
     /// HTTP header to send with each post. `@FILE` reads one from each line of a file before each post, which

@@ -1,5 +1,5 @@
-//! The cases of the client libraries. The job `measure` of the workers in `e2e/tests/clients` makes the calls,
-//! and prints their seconds.
+//! The cases of the client libraries. The job `measure` of the workers in `e2e/tests/clients` makes the
+//! calls, and prints their seconds.
 
 use std::path::Path;
 use std::time::Duration;

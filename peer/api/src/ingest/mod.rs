@@ -9,7 +9,6 @@ pub(crate) mod fuzzing;
 pub(crate) mod gzip;
 mod json_lines;
 mod posted;
-pub(crate) mod refusals;
 
 use bytes::Bytes;
 use http::HeaderMap;

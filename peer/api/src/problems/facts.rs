@@ -16,7 +16,7 @@ use sorcha_peer_store::DiskSpace;
 use sorcha_problems::OwnerView;
 use sorcha_proto::v1;
 
-use crate::ingest::refusals::RefusedSender;
+use crate::ingest_refusals::RefusedSender;
 use crate::registers::condition::RegisterCondition;
 
 /// A cursor with more unread transactions than this should be catching up, as in the alert

@@ -1,10 +1,11 @@
 //! Submits the transactions of a stream in order, and slows the stream down while the peer is busy.
 //!
-//! When the peer refuses a submission as busy, the [`Pipeline`] refuses all later ones too. The throttle keeps
-//! them, and submits them again before it reads on. Meanwhile the flow control of HTTP/2 holds the client back.
+//! When the peer refuses a submission as busy, the [`Pipeline`] refuses all later ones too. The throttle
+//! keeps them, and submits them again before it reads on. Meanwhile the flow control of HTTP/2 holds the
+//! client back.
 //!
-//! Refusals cost processor time that a busy peer lacks. So the window adapts as that of TCP does (RFC 5681): a
-//! refusal halves it, and each window of accepted submissions adds one. Streams thus share the peer evenly.
+//! Refusals cost processor time that a busy peer lacks. So the window adapts as that of TCP does (RFC 5681):
+//! a refusal halves it, and each window of accepted submissions adds one. Streams thus share the peer evenly.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

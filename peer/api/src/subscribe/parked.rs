@@ -17,17 +17,9 @@ use crate::error::{ApiError, ErrorKind};
 use crate::store_reads::read_store;
 use crate::subscribe::batches::may_read_batches;
 use crate::subscribe::cursors::{ask_serving_peer, check_exists};
+use crate::transactions::cursor_progress::DROPPED_ATTEMPTS;
 use crate::transactions::lookup::IdPrefix;
 use crate::view::describe_ids;
-
-/// The attempts in the tombstone of a dropped transaction. That of a processed transaction keeps its number,
-/// which is at least 1, because only a transaction that has failed is parked.
-const DROPPED_ATTEMPTS: u32 = 0;
-
-/// Whether an administrator has dropped the parked transaction of this entry.
-pub(crate) fn is_dropped(entry: &ParkedEntry) -> bool {
-    entry.state == ParkedState::Gone && entry.attempts == DROPPED_ATTEMPTS
-}
 
 /// The cursor with the parked transactions that the caller may read. It can neither list nor change the
 /// others.

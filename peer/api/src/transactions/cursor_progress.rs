@@ -1,13 +1,21 @@
 //! Answers which cursors have passed a transaction.
 
-use sorcha_peer_cursors::failover::ParkedState;
+use sorcha_peer_cursors::failover::{ParkedEntry, ParkedState};
 use sorcha_peer_store::StoredTransaction;
 use sorcha_proto::v1;
 
 use crate::context::RequestContext;
 use crate::error::ApiError;
 use crate::store_reads::read_store;
-use crate::subscribe::parked::is_dropped;
+
+/// The attempts in the tombstone of a dropped transaction. That of a processed transaction keeps its number,
+/// which is at least 1, because only a transaction that has failed is parked.
+pub(crate) const DROPPED_ATTEMPTS: u32 = 0;
+
+/// Whether an administrator has dropped the parked transaction of this entry.
+fn is_dropped(entry: &ParkedEntry) -> bool {
+    entry.state == ParkedState::Gone && entry.attempts == DROPPED_ATTEMPTS
+}
 
 /// The caller's cursors that select the transaction, by name.
 pub(super) async fn list(

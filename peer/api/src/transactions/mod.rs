@@ -1,7 +1,7 @@
 //! Reads stored transactions for REST and gRPC: by id, in pages, by a search, with their holders and cursors,
 //! and summed up by open register.
 
-mod cursor_progress;
+pub(crate) mod cursor_progress;
 pub(crate) mod lookup;
 pub(crate) mod open_registers;
 pub(crate) mod pages;

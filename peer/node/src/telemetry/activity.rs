@@ -17,8 +17,8 @@ pub struct ActivityTotals {
 }
 
 impl ActivityTotals {
-    /// The time in seconds within which `share` of the transactions since the previous reading arrived; `None`
-    /// if none arrived.
+    /// The time in seconds within which `share` of the transactions since the previous reading arrived;
+    /// `None` if none arrived.
     ///
     /// Interpolates within a bucket, like Prometheus' `histogram_quantile`, but only up to the longest time
     /// that a transaction has taken.

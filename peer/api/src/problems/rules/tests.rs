@@ -15,7 +15,7 @@ use sorcha_proto::v1;
 use sorcha_proto::v1::status::State;
 
 use super::find_problems;
-use crate::ingest::refusals::RefusedSender;
+use crate::ingest_refusals::RefusedSender;
 use crate::problems::facts::{
     AwayPeer, Backlog, CursorFacts, Facts, QuarantinedTransaction, RegisterFacts, UnknownMember,
 };

@@ -1,5 +1,5 @@
-//! Tells the administrator about refused requests. A standard sender drops such a request, and often without
-//! a trace.
+//! Tells the administrator about refused requests to `/v1/ingest`. A standard sender drops such a request,
+//! and often without a trace.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
