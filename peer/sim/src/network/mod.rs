@@ -335,7 +335,10 @@ impl Network {
 
     /// Makes a link drop everything after `now`, without telling either end.
     pub fn sever(&mut self, now: Micros, end: LinkId) {
-        self.mappings.insert(LinkId(end.0 & !1), Mapping { timeout: 0, last_used: Some(now) });
+        // A link that has dropped a frame must never deliver a later one, not even in this moment.
+        if self.refresh_mappings(now, end) {
+            self.mappings.insert(LinkId(end.0 & !1), Mapping { timeout: 0, last_used: Some(now) });
+        }
     }
 
     /// Sends an item from a link end. Returns its arrival time, or `None` if it was shed or a NAT drops it.
